@@ -5,7 +5,8 @@
 #   make dist           a binary to copy to servers
 #   make control-plane  the real kube-apiserver, controller manager and scheduler on three members
 #   make bench          side by side with etcd; also bench-api, bench-tls, bench-rights, bench-kubernetes, bench-control-plane,
-#                       bench-harness, failover, catchup, fanout, scale
+#                       bench-objects, bench-harness, failover, catchup, fanout, scale
+#   make compare-api    the same requests to the resource API and to the real kube-apiserver
 #   make jepsen         clusters under faults; also faults, mutants, explore (an hour with new seeds)
 #   make audit          known faults of what we depend on; also setup, build, lint
 
@@ -211,7 +212,7 @@ tests-built: setup etcd other-client kubectl browser operators
 
 # Tests that wait for real processes leave much of the machine idle. Those that only compute, and the mutants, run beside them and
 # get what they leave. Their output comes when they have ended.
-COMPUTE := fuzz log simulation state
+COMPUTE := cel fuzz log simulation state
 TARGETS := $(sort $(basename $(notdir $(wildcard */tests/*.rs */*/tests/*.rs) $(patsubst %/main.rs,%,$(wildcard */tests/*/main.rs */*/tests/*/main.rs)))))
 test: lint tests-built network
 	@$(MAKE) --no-print-directory --jobs=2 --keep-going waiting computing
@@ -251,6 +252,15 @@ explore: MINUTES = 60
 explore: setup network etcd other-client kubectl kubernetes browser operators
 	@jepsen/explore.sh $(MINUTES)
 
+# Asks the real kube-apiserver and its CEL the same as Holdfast. With RECORD=1 it keeps their answers, which `make test` repeats.
+CEL_TESTS := $(CURDIR)/server/machinery/tests/cel
+compare-api: export ANSWERS = $(if $(RECORD),$(CEL_TESTS)/recorded.json.gz,$(CURDIR)/target/cel.json.gz)
+compare-api: tests-built kubernetes
+	@$(HAVE_GO); \
+	(cd jepsen/kubernetes && CGO_ENABLED=0 go run -trimpath ./cel $(CEL_TESTS)/subject.yaml $(or $(SEED),1) 12000) >target/cel.json && \
+	gzip <target/cel.json >"$$ANSWERS" && $(TESTS) --test cel && \
+	CASES=owners: $(TESTS) --test api -- --ignored --nocapture --test-threads=1 kube_apiserver
+
 # Compares one node with one etcd. With clusters of three members: make bench NODES=3. With TLS: make bench TLS=1
 bench: NODES ?= 1
 bench: BENCH = target/bench$(if $(filter-out 1,$(NODES)),-$(NODES))$(if $(TLS),-over-tls)
@@ -263,6 +273,11 @@ WORKS ?= create,get,list,update,watch,idle
 bench-api: setup
 	cargo build --profile dist --locked -p holdfast-server -p holdfast-benches
 	target/dist/holdfast-bench compare --api --works $(WORKS) --rounds $(ROUNDS) --json target/bench-api.json --markdown target/bench-api.md
+
+# What server-side apply, managed fields, rules in CEL and a thousand definitions cost.
+bench-objects: setup etcd kubernetes
+	cargo build --profile dist --locked -p holdfast-server -p holdfast-benches
+	target/dist/holdfast-bench objects --rounds $(ROUNDS) $(FLAGS) --json target/objects.json --markdown target/objects.md
 
 # What TLS adds to the CPU of an operation, and what many handshakes do to others, beside etcd: half an hour.
 bench-tls: setup etcd

@@ -54,6 +54,7 @@ static GROUPS: [(&str, &[Command]); 4] = [
             tls::COMMAND,
             rights::COMMAND,
             control_plane::COMMAND,
+            control_plane::objects::COMMAND,
             harness::COMMAND,
         ],
     ),

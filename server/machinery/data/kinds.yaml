@@ -57,8 +57,8 @@
 - {group: authorization.k8s.io, kind: SelfSubjectRulesReview, plural: selfsubjectrulesreviews, namespaced: false, verbs: [create]}
 - {group: authorization.k8s.io, kind: SubjectAccessReview, plural: subjectaccessreviews, namespaced: false, verbs: [create]}
 
-- {group: autoscaling, version: v2, kind: HorizontalPodAutoscaler, plural: horizontalpodautoscalers, shortNames: [hpa], categories: [all], subresources: [{name: status}]}
-- {group: autoscaling, kind: HorizontalPodAutoscaler, plural: horizontalpodautoscalers, shortNames: [hpa], categories: [all], storedAs: {group: autoscaling, version: v2}, subresources: [{name: status}]}
+- {group: autoscaling, version: v2, kind: HorizontalPodAutoscaler, countsGenerations: true, plural: horizontalpodautoscalers, shortNames: [hpa], categories: [all], subresources: [{name: status}]}
+- {group: autoscaling, kind: HorizontalPodAutoscaler, countsGenerations: true, plural: horizontalpodautoscalers, shortNames: [hpa], categories: [all], storedAs: {group: autoscaling, version: v2}, subresources: [{name: status}]}
 
 - {group: batch, kind: CronJob, plural: cronjobs, shortNames: [cj], categories: [all], countsGenerations: true, selectable: [status.successful], subresources: [{name: status}]}
 - {group: batch, kind: Job, plural: jobs, categories: [all], countsGenerations: true, selectable: [status.successful], subresources: [{name: status}]}

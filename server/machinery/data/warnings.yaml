@@ -163,5 +163,3 @@ admissionregistration.k8s.io/ValidatingAdmissionPolicy warnings:
   - {check: webhooksWithoutEffect}
 admissionregistration.k8s.io/ValidatingAdmissionPolicyBinding warnings:
   - {check: webhooksWithoutEffect}
-apiextensions.k8s.io/CustomResourceDefinition warnings:
-  - {check: rulesOfDefinition}

@@ -164,6 +164,16 @@ fn status_verbs() -> Vec<String> {
 }
 
 impl Kind {
+    /// What the subresource `scale` of all kinds takes and gives.
+    pub fn scale() -> &'static Self {
+        static SCALE: LazyLock<Kind> = LazyLock::new(|| Kind {
+            schema: Schemas::builtin().of_kind("autoscaling", "v1", "Scale"),
+            ..serde_saphyr::from_str("{group: autoscaling, kind: Scale, plural: scales}")
+                .expect("this is a row of the table")
+        });
+        &SCALE
+    }
+
     /// `apps/v1`, or `v1`.
     pub fn api_version(&self) -> String {
         match self.group.as_str() {

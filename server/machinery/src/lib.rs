@@ -6,6 +6,7 @@
 
 pub mod admission;
 mod amounts;
+pub mod cel;
 pub mod convert;
 pub mod custom;
 pub mod decode;
@@ -14,6 +15,7 @@ pub mod discovery;
 pub mod encode;
 pub mod kind;
 pub mod openapi;
+pub mod owned;
 pub mod patch;
 pub mod quantity;
 pub mod schema;

@@ -72,6 +72,11 @@ impl fmt::Display for ParseError {
 impl std::error::Error for ParseError {}
 
 impl Quantity {
+    /// In billionths.
+    pub(crate) fn nanos(&self) -> i128 {
+        self.nanos
+    }
+
     /// Zero.
     pub const ZERO: Self = Self {
         nanos: 0,

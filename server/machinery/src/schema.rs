@@ -16,6 +16,13 @@ pub static DEFINITIONS: &[u8] = include_bytes!("../data/definitions.json.gz");
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Definition(usize);
 
+impl Definition {
+    /// Its place among all definitions, for tables that have a row for each.
+    pub(crate) fn number(self) -> usize {
+        self.0
+    }
+}
+
 /// What is known of a value.
 #[derive(Clone, Debug, Default)]
 pub struct Schema {
@@ -159,6 +166,12 @@ impl Schemas {
     /// A definition by its name, such as `io.k8s.api.core.v1.Pod`.
     pub fn named(&self, name: &str) -> Option<Definition> {
         self.names.get(name).copied()
+    }
+
+    /// The same by the name that the tables use, which leave out `io.k8s.api.`.
+    pub(crate) fn short(&self, name: &str) -> Option<Definition> {
+        self.named(name)
+            .or_else(|| self.named(&format!("io.k8s.api.{name}")))
     }
 
     /// The name of a definition. This searches all of them, so use it for errors only.

@@ -205,6 +205,13 @@ impl FieldError {
     }
 }
 
+/// JSON as Go writes it, which escapes what has a meaning in HTML.
+pub(crate) fn escaped_as_go(json: &str) -> String {
+    json.replace('<', "\\u003c")
+        .replace('>', "\\u003e")
+        .replace('&', "\\u0026")
+}
+
 /// A number as Go prints it: large and small ones with an exponent.
 pub(crate) fn printed(number: f64) -> String {
     let scientific = format!("{number:e}");

@@ -6,7 +6,7 @@ use store::Refusal;
 use crate::node::CallError;
 
 /// The error for a read without an answer. A read can simply be tried again.
-pub(super) fn of_read(error: CallError) -> Status {
+pub(crate) fn of_read(error: CallError) -> Status {
     match error {
         CallError::Timeout | CallError::LeaderChanged | CallError::NoLeader => Status::new(
             Reason::ServiceUnavailable,
@@ -18,7 +18,7 @@ pub(super) fn of_read(error: CallError) -> Status {
 }
 
 /// The error for a call without an answer. If a write may have happened, the error says so.
-pub(super) fn of_call(error: CallError) -> Status {
+pub(crate) fn of_call(error: CallError) -> Status {
     let text = error.to_string();
     match error {
         CallError::Refused(refusal) => of_refusal(&refusal),
@@ -55,7 +55,7 @@ pub(super) fn of_call(error: CallError) -> Status {
 }
 
 /// Why the store refused a read.
-pub(super) fn of_refusal(refusal: &Refusal) -> Status {
+pub(crate) fn of_refusal(refusal: &Refusal) -> Status {
     match refusal {
         Refusal::Compacted {
             requested,
@@ -67,7 +67,7 @@ pub(super) fn of_refusal(refusal: &Refusal) -> Status {
 }
 
 /// The revision is compacted: its history is gone.
-pub(super) fn too_old(requested: i64, compacted: i64) -> Status {
+pub(crate) fn too_old(requested: i64, compacted: i64) -> Status {
     Status::new(
         Reason::Expired,
         format!("too old resource version: {requested} ({compacted})"),
@@ -75,7 +75,7 @@ pub(super) fn too_old(requested: i64, compacted: i64) -> Status {
 }
 
 /// The revision does not exist yet.
-pub(super) fn too_large(requested: i64, current: i64) -> Status {
+pub(crate) fn too_large(requested: i64, current: i64) -> Status {
     Status::new(
         Reason::Timeout,
         format!("Timeout: Too large resource version: {requested}, current: {current}"),
@@ -85,7 +85,7 @@ pub(super) fn too_large(requested: i64, current: i64) -> Status {
 }
 
 /// The database cannot be read; the node says why and stops.
-pub(super) fn broken() -> Status {
+pub(crate) fn broken() -> Status {
     Status::new(
         Reason::InternalError,
         "the database cannot be read; the server's log says why",
@@ -93,6 +93,6 @@ pub(super) fn broken() -> Status {
 }
 
 /// No address or port is left to give out.
-pub(super) fn exhausted(what: &str) -> Status {
+pub(crate) fn exhausted(what: &str) -> Status {
     Status::new(Reason::InternalError, what)
 }

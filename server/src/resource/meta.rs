@@ -15,7 +15,7 @@ const GENERATED: usize = 5;
 const GENERATED_BASE: usize = 58;
 
 /// The metadata of an object, made if there is none.
-pub(super) fn of(object: &mut Value) -> &mut Map<String, Value> {
+pub(crate) fn of(object: &mut Value) -> &mut Map<String, Value> {
     if !object.is_object() {
         *object = json!({});
     }
@@ -28,12 +28,12 @@ pub(super) fn of(object: &mut Value) -> &mut Map<String, Value> {
 }
 
 /// A text of the metadata; empty if there is none.
-pub(super) fn text<'a>(object: &'a Value, name: &str) -> &'a str {
+pub(crate) fn text<'a>(object: &'a Value, name: &str) -> &'a str {
     object["metadata"][name].as_str().unwrap_or_default()
 }
 
 /// The objects of a list, to be changed. A list that is missing is not created.
-pub(super) fn items_mut<'a>(
+pub(crate) fn items_mut<'a>(
     object: &'a mut Value,
     name: &str,
 ) -> impl Iterator<Item = &'a mut Map<String, Value>> {
@@ -42,7 +42,7 @@ pub(super) fn items_mut<'a>(
 }
 
 /// The finalizers of an object.
-pub(super) fn finalizers(object: &Value) -> Vec<&str> {
+pub(crate) fn finalizers(object: &Value) -> Vec<&str> {
     let listed = object["metadata"]["finalizers"].as_array();
     listed
         .into_iter()
@@ -52,13 +52,13 @@ pub(super) fn finalizers(object: &Value) -> Vec<&str> {
 }
 
 /// Whether the deletion of an object has begun.
-pub(super) fn is_being_deleted(object: &Value) -> bool {
+pub(crate) fn is_being_deleted(object: &Value) -> bool {
     object["metadata"]["deletionTimestamp"].is_string()
 }
 
 /// Writes a condition into the status, in place of the one of the same type. The time of the old one stays if both say
 /// the same.
-pub(super) fn set_condition(object: &mut Value, mut condition: Value, now: i64) {
+pub(crate) fn set_condition(object: &mut Value, mut condition: Value, now: i64) {
     let conditions = &mut object["status"]["conditions"];
     if !conditions.is_array() {
         *conditions = json!([]);
@@ -80,7 +80,7 @@ pub(super) fn set_condition(object: &mut Value, mut condition: Value, now: i64) 
 }
 
 /// What an error is about, named by its resource.
-pub(super) fn about(kind: &Kind, name: &str) -> About {
+pub(crate) fn about(kind: &Kind, name: &str) -> About {
     About {
         group: kind.group.clone(),
         kind: kind.plural.clone(),
@@ -89,7 +89,7 @@ pub(super) fn about(kind: &Kind, name: &str) -> About {
 }
 
 /// The error for an object with invalid fields.
-pub(super) fn invalid(kind: &Kind, name: &str, errors: &[FieldError]) -> Status {
+pub(crate) fn invalid(kind: &Kind, name: &str, errors: &[FieldError]) -> Status {
     let about = About {
         group: kind.group.clone(),
         kind: kind.kind.clone(),
@@ -99,29 +99,29 @@ pub(super) fn invalid(kind: &Kind, name: &str, errors: &[FieldError]) -> Status 
 }
 
 /// The error after many tries: others change the object all the time.
-pub(super) fn too_busy(kind: &Kind, name: &str) -> Status {
+pub(crate) fn too_busy(kind: &Kind, name: &str) -> Status {
     let about = about(kind, name);
     let why = "other clients kept changing the object; please try again";
     Status::conflict(about, why)
 }
 
 /// Makes a name from its beginning and random letters.
-pub(super) fn generate_name(base: &str) -> String {
+pub(crate) fn generate_name(base: &str) -> String {
     let cut = base.char_indices().nth(GENERATED_BASE);
     let base = cut.map_or(base, |(end, _)| &base[..end]);
-    let random: [u8; GENERATED] = super::random();
+    let random: [u8; GENERATED] = crate::resource::random();
     let letters = random.map(|byte| char::from(LETTERS[usize::from(byte) % LETTERS.len()]));
     base.chars().chain(letters).collect()
 }
 
 /// The time of a change, from the store's milliseconds since 1970. `None` if the store does not know it (0).
-pub(super) fn time_of_change(time_ms: u64) -> Option<String> {
+pub(crate) fn time_of_change(time_ms: u64) -> Option<String> {
     let seconds = i64::try_from(time_ms / 1000).ok()?;
     (seconds > 0).then(|| timestamp(seconds))
 }
 
 /// Seconds since 1970 as RFC 3339.
-pub(super) fn timestamp(seconds: i64) -> String {
+pub(crate) fn timestamp(seconds: i64) -> String {
     let (days, rest) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
     // Days since 1 March of the year 0, in eras of 400 years.
     let days = days + 719_468;

@@ -20,7 +20,7 @@ use rcgen::{
 use crate::tls::{Clients, Identity, Settings, write};
 
 /// The group that may do everything. The name is upstream's.
-pub(super) const MASTERS: &str = "system:masters";
+pub(crate) const MASTERS: &str = "system:masters";
 
 /// Certificates are valid until this many years after 2036.
 const YEARS: i32 = 10;

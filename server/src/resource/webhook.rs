@@ -23,8 +23,8 @@ use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 
-use super::registry::Registry;
 use crate::etcd::offload::Offload;
+use crate::resource::objects::Registry;
 use crate::tls::{Settings, Tls};
 
 /// The longest answer that is read.
@@ -44,11 +44,11 @@ const JSON: &str = "application/json";
 
 /// The webhooks that were called, by their `clientConfig`.
 #[derive(Default)]
-pub(super) struct Webhooks(Mutex<HashMap<String, Arc<Webhook>>>);
+pub(crate) struct Webhooks(Mutex<HashMap<String, Arc<Webhook>>>);
 
 impl Webhooks {
     /// The webhook of a `clientConfig`, as definitions of custom kinds have it.
-    pub(super) fn of(&self, client: &Value) -> Arc<Webhook> {
+    pub(crate) fn of(&self, client: &Value) -> Arc<Webhook> {
         let name = client.to_string();
         let mut known = self.0.lock();
         if let Some(webhook) = known.get(&name) {
@@ -63,7 +63,7 @@ impl Webhooks {
     }
 
     /// The webhook that converts the objects of a kind, if there is one.
-    pub(super) fn of_kind(&self, kind: &Kind) -> Option<Arc<Webhook>> {
+    pub(crate) fn of_kind(&self, kind: &Kind) -> Option<Arc<Webhook>> {
         let webhook = kind.webhook()?;
         Some(self.of(&webhook["clientConfig"]))
     }
@@ -75,7 +75,7 @@ type Address = (String, u16);
 type Sender = SendRequest<Full<Bytes>>;
 
 /// One webhook, with its connections.
-pub(super) struct Webhook {
+pub(crate) struct Webhook {
     /// The host and the port as the URL has them.
     authority: String,
     path: String,
@@ -88,9 +88,9 @@ pub(super) struct Webhook {
     tls: OnceLock<Result<Arc<Tls>, String>>,
     unused: Mutex<Vec<(Address, Sender)>>,
     /// Places for requests that need it.
-    pub(super) places: Semaphore,
+    pub(crate) places: Semaphore,
     /// The same for large ones.
-    pub(super) large: Offload,
+    pub(crate) large: Offload,
 }
 
 impl Webhook {
@@ -132,7 +132,7 @@ impl Webhook {
     /// Sends a request and returns the answer. Errors are told as upstream does.
     ///
     /// If a connection that was kept turns out to be closed, the request is sent again. So a webhook may get it twice.
-    pub(super) async fn call(
+    pub(crate) async fn call(
         &self,
         registry: &Registry,
         timeout: Duration,

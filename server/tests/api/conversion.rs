@@ -348,3 +348,23 @@ fn a_webhook_that_returns_something_else_is_not_believed() {
     webhook.behave(Mood::Honest);
     api.create(V2, &new);
 }
+
+#[test]
+fn an_owner_keeps_a_field_that_has_another_name_in_another_version() {
+    let webhook = Webhook::start();
+    let api = start(&webhook);
+    let apply = |options: &str, door: &Value| {
+        api.send(&patch(
+            "application/apply-patch+yaml",
+            format!("{V2}/a?fieldManager=painter{options}"),
+            door.to_string(),
+        ))
+    };
+    let mut blue = door("v2", "a", "colour", "blue");
+    apply("", &blue).refuses_with(409, "Conflict", "using example.com/v1: .spec.color");
+    apply("&force=true", &blue).ok(200);
+    assert_eq!(stored(&api)[0].1, json!({ "color": "blue" }));
+    blue["spec"] = json!({ "size": 1 });
+    apply("", &blue).ok(200);
+    assert_eq!(stored(&api)[0].1, json!({ "size": 1 }));
+}

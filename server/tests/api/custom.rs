@@ -116,7 +116,8 @@ fn objects_follow_their_definition_when_it_changes() {
     assert!(watch.next().unwrap().is_none());
     let read = api.read(&format!("{}/old", path("v2")));
     assert_eq!(read["apiVersion"], format!("{group}/v2"));
-    assert_eq!(read["spec"], json!({ "size": 3, "color": "red" }));
+    // It gets the defaults of the version in which it is stored.
+    assert_eq!(read["spec"], json!({ "size": 3 }));
     let read = api.read(&format!("{}/old", path("v1")));
     assert_eq!(read["spec"], json!({ "size": 3, "text": "x" }));
     // Writing stores the new version.
@@ -283,4 +284,47 @@ fn many_definitions_are_installed_soon() {
     let groups = groups["groups"].as_array().unwrap();
     let own = |group: &&Value| group["name"].as_str().unwrap().ends_with(".example.com");
     assert_eq!(groups.iter().filter(own).count(), COUNT);
+}
+
+/// kube-apiserver answers each apply after the first with 500.
+#[test]
+fn owners_work_with_fields_that_a_version_lacks_and_with_versions_that_are_gone() {
+    let api = Api::shared();
+    let group = "owned.example.com";
+    let fewer = json!({ "type": "object", "properties": { "size": number() } });
+    api.create(
+        DEFINITIONS,
+        &definition(group, &[("v1", spec(number())), ("v2", fewer)]),
+    );
+    let apply = |version: &str, manager: &str, spec: Value| {
+        let object = json!({ "apiVersion": format!("{group}/{version}"), "kind": "Task", "metadata": { "name": "a" }, "spec": spec });
+        let path =
+            format!("/apis/{group}/{version}/namespaces/default/tasks/a?fieldManager={manager}");
+        api.send(&patch(
+            "application/apply-patch+yaml",
+            path,
+            object.to_string(),
+        ))
+    };
+    apply("v2", "two", json!({ "size": 2 })).ok(201);
+    assert_eq!(
+        apply("v1", "one", json!({ "text": "a" })).ok(200)["spec"],
+        json!({ "size": 2, "text": "a" })
+    );
+    apply("v1", "one", json!({ "size": 1 })).refuses_with(
+        409,
+        "Conflict",
+        "conflict with \"two\": .spec.size",
+    );
+    let only_one = definition(group, &[("v1", spec(number()))]).to_string();
+    api.send(&patch(
+        MERGE,
+        format!("{DEFINITIONS}/tasks.{group}"),
+        only_one,
+    ))
+    .ok(200);
+    assert_eq!(
+        apply("v1", "one", json!({ "size": 1 })).ok(200)["spec"],
+        json!({ "size": 1 })
+    );
 }

@@ -142,7 +142,8 @@ rules! {
             application/json, application/yaml, application/vnd.kubernetes.protobuf";
     a_patch_that_is_no_patch_is_unsupported: patch(JSON, format!("{CONFIG_MAPS}/there"), "{}")
         => 415 "UnsupportedMediaType" "the body of the request was in an unknown format - accepted media types include: \
-            application/json-patch+json, application/merge-patch+json, application/strategic-merge-patch+json";
+            application/json-patch+json, application/merge-patch+json, application/strategic-merge-patch+json, \
+            application/apply-patch+yaml";
 
     // 422
     no_name_is_invalid: post(CONFIG_MAPS, &json!({ "metadata": {} }))

@@ -34,8 +34,8 @@ rules! {
     a_field_manager_is_not_longer_than_128_bytes:
         post(format!("{CONFIG_MAPS}?fieldManager={}", "x".repeat(129)), &config_map("a"))
         => 422 "Invalid" "CreateOptions.meta.k8s.io \"\" is invalid: fieldManager: Too long: may not be more than 128 bytes";
-    server_side_apply_is_not_built_yet: patch("application/apply-patch+yaml", format!("{THERE}?fieldManager=a&force=true"), "{}")
-        => 415 "UnsupportedMediaType" "server-side apply is not built yet; kubectl apply without --server-side works";
+    an_apply_must_name_its_kind: patch("application/apply-patch+yaml", format!("{THERE}?fieldManager=a&force=true"), "{}")
+        => 400 "BadRequest" "invalid object type: /, Kind=";
     tokens_of_service_accounts_are_not_built_yet:
         post("/api/v1/namespaces/default/serviceaccounts/default/token", &json!({}))
         => 405 "MethodNotAllowed" "tokens of service accounts (kubectl create token) are not built yet; use the client \
@@ -324,8 +324,9 @@ fn clients_cannot_set_the_metadata_that_the_server_manages() {
     );
     let mut again = made.clone();
     again["metadata"]["creationTimestamp"] = json!("2001-01-01T00:00:00Z");
-    again["metadata"]["deletionTimestamp"] = json!("2001-01-01T00:00:00Z");
     assert_eq!(api.send(&put(format!("{path}/a"), &again)).ok(200), made);
+    again["metadata"]["deletionTimestamp"] = json!("2001-01-01T00:00:00Z");
+    api.send(&put(format!("{path}/a"), &again)).ok(422);
 }
 
 #[test]
@@ -521,4 +522,21 @@ fn deleting_an_object_frees_its_quota() {
         answer.json()["status"]["used"]["configmaps"] == "0"
     });
     api.create(&path, &config_map("b"));
+}
+
+#[test]
+fn an_object_that_is_too_large_with_its_owners_is_stored_without_them() {
+    let api = Api::start();
+    let path = "/api/v1/namespaces/default/configmaps";
+    let data: serde_json::Map<_, _> = (0..4000)
+        .map(|number| (format!("{number:0220}"), json!("")))
+        .collect();
+    let object = json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "large" }, "data": data });
+    assert!(api.create(path, &object)["metadata"]["managedFields"].is_null());
+    let apply = patch(
+        "application/apply-patch+yaml",
+        format!("{path}/large?fieldManager=one"),
+        object.to_string(),
+    );
+    api.send(&apply).ok(413);
 }

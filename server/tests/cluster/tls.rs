@@ -211,7 +211,8 @@ async fn a_member_that_was_away_follows_a_leader_that_was_added_meanwhile() {
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    new.put("key", "2").await.unwrap();
+    // The old leader may have been asked once more to hand over, and then there is another election.
+    cluster.put(0, "key", "2").await;
     cluster.restart(2);
     cluster.agree().await;
     let found = cluster.client(2).await.get("key").await.unwrap().unwrap();

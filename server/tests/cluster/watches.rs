@@ -128,6 +128,8 @@ async fn alone(is_leader: bool) {
     cluster.put(0, "small", "before").await;
     let leader = cluster.leader().await;
     let place = if is_leader { leader } else { (leader + 1) % 3 };
+    // A watch begins at what its member has applied. After a read, that includes the put.
+    cluster.clients[place].get("small").await.unwrap();
     let mut asked = cluster.watch(place, with_leader()).await.unwrap();
     let mut open = cluster.watch(place, 2).await.unwrap();
     cluster.put(place, "small", "with a leader").await;

@@ -1,6 +1,6 @@
 //! A few requests to a Kubernetes API, and the objects that a run creates there.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
@@ -17,6 +17,57 @@ const NODES: &str = "/api/v1/nodes";
 pub(super) const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 /// Among so many Deployments the pods are divided.
 const PARTS: u32 = 10;
+
+/// How many clients make calls at once, and for how long.
+pub(super) const CLIENTS: usize = 64;
+const FLOOD: Duration = Duration::from_secs(3);
+
+/// A request. A `PATCH` is an apply.
+pub(super) struct Call {
+    pub(super) method: Method,
+    pub(super) path: String,
+    pub(super) accept: &'static str,
+    pub(super) body: Bytes,
+}
+
+impl Call {
+    pub(super) fn get(path: impl Into<String>) -> Call {
+        Call {
+            method: Method::GET,
+            path: path.into(),
+            accept: "application/json",
+            body: Bytes::new(),
+        }
+    }
+
+    pub(super) fn new(method: Method, path: impl Into<String>, object: &Value) -> Call {
+        Call {
+            method,
+            body: object.to_string().into(),
+            ..Call::get(path)
+        }
+    }
+
+    async fn send(self, endpoint: Endpoint, channel: &mut Channel) -> Result<Vec<u8>> {
+        let media = if self.method == Method::PATCH {
+            "application/apply-patch+yaml"
+        } else {
+            "application/json"
+        };
+        let head = Request::builder()
+            .method(self.method)
+            .uri(endpoint.url() + &self.path)
+            .header("accept", self.accept)
+            .header("content-type", media)
+            .header("user-agent", "holdfast-bench");
+        let mut body = channel.ask(head.body(())?, self.body).await?;
+        let mut answer = Vec::new();
+        while let Some(piece) = body.next().await? {
+            answer.extend_from_slice(&piece);
+        }
+        Ok(answer)
+    }
+}
 
 /// A client that does one thing at a time.
 pub(super) struct Api {
@@ -36,18 +87,18 @@ impl Api {
     }
 
     pub(super) fn get(&mut self, path: &str) -> Result<Value> {
-        let answer = self.ask(Method::GET, path, Bytes::new())?;
+        let answer = self.call(Call::get(path))?;
         serde_json::from_slice(&answer).with_context(|| format!("the answer to {path}"))
     }
 
     pub(super) fn create(&mut self, path: &str, object: &Value) -> Result<()> {
-        self.ask(Method::POST, path, object.to_string().into())?;
+        self.call(Call::new(Method::POST, path, object))?;
         Ok(())
     }
 
     /// Whether it says that it is ready.
     pub(super) fn is_ready(&mut self) -> bool {
-        self.ask(Method::GET, "/readyz", Bytes::new()).is_ok()
+        self.call(Call::get("/readyz")).is_ok()
     }
 
     pub(super) fn create_node(&mut self, name: &str) -> Result<()> {
@@ -76,26 +127,43 @@ impl Api {
         Ok(revision.context("a list without a version")?.parse()?)
     }
 
-    fn ask(&mut self, method: Method, path: &str, body: Bytes) -> Result<Vec<u8>> {
-        let about = format!("{method} {path}");
-        let head = Request::builder()
-            .method(method)
-            .uri(self.endpoint.url() + path)
-            .header("accept", "application/json")
-            .header("content-type", "application/json")
-            .header("user-agent", "holdfast-bench")
-            .body(())?;
+    /// Lets many clients make calls for a while, and says how many they made. `call` gets the number of the client, that of
+    /// the call, and the `resourceVersion` in the client's last answer.
+    pub(super) fn flood(&self, call: &dyn Fn(usize, u32, &str) -> Call) -> Result<u32> {
+        let end = Instant::now() + FLOOD;
+        let client = |client, mut channel: Channel| async move {
+            let (mut count, mut version) = (0, String::new());
+            while Instant::now() < end {
+                count += 1;
+                let answer = call(client, count, &version)
+                    .send(self.endpoint, &mut channel)
+                    .await?;
+                let (_, rest) = str::from_utf8(&answer)?
+                    .split_once("\"resourceVersion\":\"")
+                    .context("no version")?;
+                version = rest.chars().take_while(char::is_ascii_digit).collect();
+            }
+            anyhow::Ok(count)
+        };
+        self.runtime.block_on(async {
+            let channel = wire::connect(self.endpoint).await?;
+            let clients = (0..CLIENTS).map(|number| client(number, channel.clone()));
+            Ok(futures_util::future::try_join_all(clients)
+                .await?
+                .iter()
+                .sum())
+        })
+    }
+
+    pub(super) fn call(&mut self, call: Call) -> Result<Vec<u8>> {
+        let about = format!("{} {}", call.method, call.path);
         let (endpoint, channel) = (self.endpoint, self.channel.take());
         let asked = async {
             let mut channel = match channel {
                 Some(channel) => channel,
                 None => wire::connect(endpoint).await?,
             };
-            let mut body = channel.ask(head, body).await?;
-            let mut answer = Vec::new();
-            while let Some(piece) = body.next().await? {
-                answer.extend_from_slice(&piece);
-            }
+            let answer = call.send(endpoint, &mut channel).await?;
             anyhow::Ok((channel, answer))
         };
         let asked = self

@@ -2,9 +2,9 @@
 //! Holdfast's resource API, and on the real kube-apiserver with the real etcd.
 
 mod api;
+pub(crate) mod objects;
 mod plane;
 
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
@@ -12,9 +12,8 @@ use serde::Serialize;
 
 use crate::args::{Args, Command, Misuse};
 use crate::report::{self, Found, Goal, Layout, Limit, Report, Table, count};
-use crate::servers::{Certificates, Conditions, Folder, Kind};
 
-use plane::{Plane, Programs, Setup};
+use plane::{Plane, Setup};
 
 /// `holdfast-bench control-plane`.
 pub(crate) const COMMAND: Command = Command {
@@ -27,18 +26,20 @@ kube-apiserver with etcd; prints a table
   --size NAME         usual: 3,000 pods on 500 nodes; large: 10,000 pods on 1,000 nodes (usual)
   --pods N  --nodes N another size, to see that everything works
   --rounds N          times that both run, in turn (3)
-  --qps N             requests a second that each controller and the scheduler may send (1000)
+  --qps N             requests a second that each controller and the scheduler may send (1000)",
+PROGRAMS,
+        report::HELP,
+    ],
+    run: main,
+};
 
+const PROGRAMS: &str = "
 the programs, which it starts on this machine with fresh data, and removes
   --servers A,B       only these: holdfast, kube-apiserver
   --holdfast PATH     binary to measure (target/dist/holdfast)
   --folder DIR        where data folders go; decides which disk is measured (target/bench)
 `make kubernetes kwok etcd` builds the others. They come from the PATH, else from where make keeps them
-(${HOLDFAST_CACHE:-~/.cache/holdfast}/tools)",
-        report::HELP,
-    ],
-    run: main,
-};
+(${HOLDFAST_CACHE:-~/.cache/holdfast}/tools)";
 
 const HOLDFAST: &str = "holdfast";
 const KUBE_APISERVER: &str = "kube-apiserver";
@@ -104,25 +105,7 @@ fn main(args: &Args) -> Result<()> {
     let rounds: usize = args.value("rounds")?.unwrap_or(3);
     let qps: u32 = args.value("qps")?.unwrap_or(1_000);
     let names = args.choice("servers", &SERVERS)?;
-    let programs = Programs::find(names.contains(&KUBE_APISERVER))?;
-    let mut binaries: Vec<PathBuf> = Vec::new();
-    if names.contains(&HOLDFAST) {
-        binaries.push(Kind::Api.binary(args)?);
-    }
-    if names.contains(&KUBE_APISERVER) {
-        binaries.push(Kind::Etcd.binary(args)?);
-    }
-    binaries.extend(programs.binaries().cloned());
-    let folder = Folder::of(args)?;
-    let conditions = Conditions::now(&folder.path, binaries.iter());
-    let setup = Setup {
-        args,
-        folder: folder.path.join("server"),
-        certificates: Certificates::make(&folder.path)?,
-        programs,
-        qps,
-    };
-
+    let (setup, conditions) = Setup::new(args, &names, Some(qps))?;
     let mut runs = Vec::new();
     for round in 1..=rounds {
         let mut names = names.clone();

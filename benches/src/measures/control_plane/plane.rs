@@ -14,10 +14,12 @@ use anyhow::{Context, Result, ensure};
 
 use crate::args::Args;
 use crate::process::Usage;
-use crate::servers::{Certificates, Kind, Program, Server, Side, free_addresses, program, tools};
+use crate::servers::{
+    Certificates, Conditions, Folder, Kind, Program, Server, Side, free_addresses, program, tools,
+};
 
-use super::HOLDFAST;
 use super::api::Api;
+use super::{HOLDFAST, KUBE_APISERVER};
 
 /// Time between two looks at the processes.
 const TICK: Duration = Duration::from_millis(200);
@@ -77,13 +79,14 @@ impl Programs {
 
 /// What it takes to start control planes, one after another.
 pub(super) struct Setup<'a> {
-    pub(super) args: &'a Args,
+    args: &'a Args,
     /// For data and logs; each run removes it.
-    pub(super) folder: PathBuf,
-    pub(super) certificates: Certificates,
-    pub(super) programs: Programs,
-    /// Requests a second of each client that limits itself.
-    pub(super) qps: u32,
+    folder: PathBuf,
+    certificates: Certificates,
+    programs: Programs,
+    /// Requests a second of each client that limits itself. `None` starts no clients.
+    qps: Option<u32>,
+    _outer: Folder,
 }
 
 /// A control plane that runs. All of it is killed when it is dropped.
@@ -99,7 +102,36 @@ pub(super) struct Plane {
     pub(super) peak_kib: u64,
 }
 
-impl Setup<'_> {
+impl<'a> Setup<'a> {
+    /// For the servers with these names.
+    pub(super) fn new(
+        args: &'a Args,
+        names: &[&str],
+        qps: Option<u32>,
+    ) -> Result<(Self, Conditions)> {
+        let programs = Programs::find(names.contains(&KUBE_APISERVER))?;
+        let mut binaries: Vec<PathBuf> = Vec::new();
+        if names.contains(&HOLDFAST) {
+            binaries.push(Kind::Api.binary(args)?);
+        }
+        if names.contains(&KUBE_APISERVER) {
+            binaries.push(Kind::Etcd.binary(args)?);
+        }
+        binaries.extend(programs.binaries().cloned());
+        let folder = Folder::of(args)?;
+        let conditions = Conditions::now(&folder.path, binaries.iter());
+        let setup = Setup {
+            args,
+            folder: folder.path.join("server"),
+            certificates: Certificates::make(&folder.path)?,
+            programs,
+            qps,
+            _outer: folder,
+        };
+
+        Ok((setup, conditions))
+    }
+
     /// Starts a server on fresh data and a control plane on it, for as long as `work` uses them.
     pub(super) fn run<T>(
         &self,
@@ -175,6 +207,9 @@ impl Setup<'_> {
             peak_kib: 0,
         };
         plane.wait("the API", |api| Ok(api.is_ready()))?;
+        let Some(qps) = self.qps else {
+            return Ok(plane);
+        };
 
         let config = self.folder.join("kubeconfig");
         fs::write(&config, self.certificates.kubeconfig(address))?;
@@ -187,8 +222,8 @@ impl Setup<'_> {
         let mut scheduler = client(&programs.scheduler, &config)?;
         for command in [&mut controller_manager, &mut scheduler] {
             command
-                .arg(format!("--kube-api-qps={}", self.qps))
-                .arg(format!("--kube-api-burst={}", self.qps))
+                .arg(format!("--kube-api-qps={qps}"))
+                .arg(format!("--kube-api-burst={qps}"))
                 .arg("--secure-port=0");
         }
         let mut kwok = client(&programs.kwok, &config)?;

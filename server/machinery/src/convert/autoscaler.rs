@@ -21,14 +21,13 @@ pub(super) fn to_version_2(autoscaler: &mut Value) {
     if let Some(spec) = fields_of(autoscaler, "spec") {
         let mut all = list(metrics);
         all.iter_mut().for_each(metric_to_version_2);
-        if let Some(target) = spec.remove("targetCPUUtilizationPercentage") {
+        let usual = all.is_empty().then(|| json!(80));
+        if let Some(target) = spec.remove("targetCPUUtilizationPercentage").or(usual) {
             let target = json!({ "type": "Utilization", "averageUtilization": target });
             let resource = json!({ "name": "cpu", "target": target });
             all.push(json!({ "type": "Resource", "resource": resource }));
         }
-        if !all.is_empty() {
-            spec.insert("metrics".to_owned(), Value::Array(all));
-        }
+        spec.insert("metrics".to_owned(), Value::Array(all));
         if let Some(mut behavior) = behavior {
             rename_all(&mut behavior, uncapitalised);
             spec.insert("behavior".to_owned(), behavior);
@@ -493,7 +492,8 @@ mod tests {
         let mut object =
             json!({ "metadata": { "annotations": annotations }, "spec": { "maxReplicas": 2 } });
         to_version_2(&mut object);
-        assert_eq!(object["spec"], json!({ "maxReplicas": 2 }));
+        assert_eq!(object["spec"]["metrics"][0]["resource"]["name"], "cpu");
+        assert!(object["spec"]["behavior"].is_null());
         assert_eq!(object["metadata"], json!({}));
     }
 }

@@ -30,6 +30,7 @@ pub fn to_stored(kind: &Kind, object: &mut Value) {
         "" => stored.version.clone().into(),
         group => format!("{group}/{}", stored.version).into(),
     };
+    prune(kind, object);
 }
 
 /// Converts an object to the served version. If somebody else has stored it in the served version, or if only a webhook can
@@ -51,6 +52,19 @@ pub fn to_served(kind: &Kind, object: &mut Value) {
         None => {}
     }
     object["apiVersion"] = api_version.into();
+    prune(kind, object);
+}
+
+/// Leaves out the fields that a custom object does not have in its new version.
+fn prune(kind: &Kind, object: &mut Value) {
+    if let Some(schema) = kind
+        .custom
+        .as_ref()
+        .and_then(|custom| custom.schema_of(object))
+    {
+        // Its metadata was checked in the former version.
+        let _ = crate::custom::prune(schema, object);
+    }
 }
 
 fn is_converted_here(kind: &Kind) -> bool {

@@ -1,6 +1,5 @@
 //! Conversion of custom objects by a webhook: what it is asked, and what is accepted as its answer.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
 use serde::Serialize;
@@ -41,18 +40,18 @@ impl Kind {
 /// The same kind for those who only read or change metadata. This needs no webhook: objects stay in the version that they
 /// are stored in.
 #[must_use]
-pub fn in_place(kind: &Kind) -> Cow<'_, Kind> {
+pub fn in_place(kind: &Arc<Kind>) -> Arc<Kind> {
     let Some(custom) = kind.custom.as_deref().filter(|_| kind.webhook().is_some()) else {
-        return Cow::Borrowed(kind);
+        return kind.clone();
     };
     let custom = Custom {
         conversion: Conversion::Stay,
         ..custom.clone()
     };
-    Cow::Owned(Kind {
+    Arc::new(Kind {
         stored_as: None,
         custom: Some(Arc::new(custom)),
-        ..kind.clone()
+        ..Kind::clone(kind)
     })
 }
 
@@ -464,15 +463,15 @@ mod tests {
 
     #[test]
     fn only_a_kind_with_a_webhook_has_another_form_for_metadata() {
-        let plain = Kind::clone(&crate::kind::Kinds::builtin().all()[0]);
-        assert!(matches!(in_place(&plain), Cow::Borrowed(_)));
-        let mut kind = plain;
+        let plain = &crate::kind::Kinds::builtin().all()[0];
+        assert!(Arc::ptr_eq(&in_place(plain), plain));
+        let mut kind = Kind::clone(plain);
         kind.custom = Some(Arc::new(Custom {
             conversion: Conversion::Webhook(json!({})),
             ..Custom::default()
         }));
         assert!(kind.webhook().is_some());
-        let other = in_place(&kind);
+        let other = in_place(&Arc::new(kind.clone()));
         assert!(other.webhook().is_none() && other.stored_as.is_none());
     }
 }

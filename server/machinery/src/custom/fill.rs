@@ -13,8 +13,12 @@ const MOST: usize = 4 << 20;
 /// objects can get very large. Then a part is missing.
 #[must_use]
 pub fn fill(custom: &Custom, object: &mut Value) -> bool {
+    fill_by(&custom.schema, object)
+}
+
+pub(super) fn fill_by(schema: &Schema, object: &mut Value) -> bool {
     let mut room = Room(MOST);
-    fill_inside(object, &custom.schema, &mut room);
+    fill_inside(object, schema, &mut room);
     room.0 > 0
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use super::{Conversion, Custom, Document, Scale, VersionRank};
+use super::{Conversion, Custom, Document, Scale, Validations, Version, VersionRank};
 use crate::kind::{GroupVersion, Kind, NameRule, Subresource};
 use crate::schema::Schema;
 use crate::table;
@@ -33,10 +33,10 @@ pub fn kinds(definition: &Value, revision: i64) -> Vec<Kind> {
     }
     let maker = Maker::of(&definition, revision);
     let mut versions: Vec<Place<'_>> = definition.at("spec.versions").items().collect();
-    versions.retain(|version| version.at("served").is_true());
+
     versions.sort_by(|one, other| rank(one).cmp(&rank(other)));
     let mut known: Vec<(&Value, Arc<Schema>, Document)> = Vec::new();
-    let mut kinds = Vec::with_capacity(versions.len());
+    let (mut all, mut served) = (Vec::new(), Vec::new());
     for version in &versions {
         let written = version.at("schema.openAPIV3Schema").value;
         let same = known.iter().find(|(of, ..)| *of == written).cloned();
@@ -46,9 +46,22 @@ pub fn kinds(definition: &Value, revision: i64) -> Vec<Kind> {
             known.push(made.clone());
             made
         });
-        kinds.push(maker.kind(version, schema, document));
+        all.push(Version {
+            api_version: format!(
+                "{}/{}",
+                maker.spec.at("group").text(),
+                version.at("name").text()
+            ),
+            schema: schema.clone(),
+            replicas: scale(&version.at("subresources.scale")).map(|scale| scale.wanted),
+        });
+        if version.at("served").is_true() {
+            served.push((version, schema, document));
+        }
     }
-    kinds
+    let all: Arc<[Version]> = all.into();
+    let kind = |(version, schema, document)| maker.kind(version, schema, document, all.clone());
+    served.into_iter().map(kind).collect()
 }
 
 fn rank<'a>(version: &Place<'a>) -> VersionRank<'a> {
@@ -89,7 +102,13 @@ impl<'a> Maker<'a> {
         }
     }
 
-    fn kind(&self, version: &Place<'_>, schema: Arc<Schema>, document: Document) -> Kind {
+    fn kind(
+        &self,
+        version: &Place<'_>,
+        schema: Arc<Schema>,
+        document: Document,
+        versions: Arc<[Version]>,
+    ) -> Kind {
         let text = |name: &str| self.names.at(name).text().to_owned();
         let texts = |name: &str| strings(self.names.at(name).texts());
         let (group, name) = (self.spec.at("group").text(), version.at("name").text());
@@ -105,10 +124,12 @@ impl<'a> Maker<'a> {
             revision: self.revision,
             schema,
             document,
+            validations: Validations::default(),
             columns: columns(version.at("additionalPrinterColumns").value),
             scale: scale(&version.at("subresources.scale")),
             conversion: self.conversion.clone(),
             is_ending: self.is_ending,
+            versions,
         };
         Kind {
             group: group.to_owned(),

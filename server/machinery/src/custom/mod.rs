@@ -3,7 +3,7 @@
 //! - `definition`: completes and checks definitions, and decides which names a definition gets;
 //! - `kinds`: the kinds that a definition serves, with `versions` for their order and `document` for their schema;
 //! - `read`: reads the schema of a version; `rules`: what a schema says of values, beyond their type; `pattern` and
-//!   `formats`: which text it allows;
+//!   `formats`: which text it allows; `validations`: its rules in CEL;
 //! - `prune`, `fill`, `check`: what happens to objects, in this order; `place`: where something is wrong;
 //! - `convert`: objects in another version, if a webhook makes them.
 
@@ -22,20 +22,28 @@ mod read;
 mod rules;
 #[cfg(test)]
 mod tests;
+mod validations;
 mod versions;
 
 use std::sync::Arc;
 
-pub use check::{created, updated};
+use serde_json::Value;
+
+pub use check::{created, follow_rules, updated};
 pub use convert::{Conversion, Review, in_place};
 pub use document::Document;
 pub use fill::fill;
 pub use formats::Check;
+pub(crate) use formats::has_format;
 pub use kinds::kinds;
+pub(crate) use pattern::MOST_SIZE as MOST_PATTERN_SIZE;
 pub use pattern::Pattern;
-pub use prune::conform;
+pub use prune::{conform, settle_numbers};
+pub(crate) use prune::{conform_applied, prune};
+pub(crate) use read::list_kind;
 pub use read::schema;
 pub use rules::{Bound, Format, Inside, Range, Rules};
+pub use validations::Validations;
 pub(crate) use versions::VersionRank;
 
 use crate::schema::Schema;
@@ -52,6 +60,8 @@ pub struct Custom {
     pub schema: Arc<Schema>,
     /// The same as people wrote it.
     pub document: Document,
+    /// Its rules in CEL.
+    pub validations: Validations,
     /// The columns of its tables.
     pub columns: Vec<Column>,
     /// Where the subresource `scale` finds its numbers.
@@ -60,6 +70,44 @@ pub struct Custom {
     pub conversion: Conversion,
     /// Whether the definition is being deleted: then no object can be created any more.
     pub is_ending: bool,
+    /// All versions of its definition, also those that are not served.
+    pub versions: Arc<[Version]>,
+}
+
+impl Custom {
+    /// The schema of the version that an object is in.
+    pub(crate) fn schema_of(&self, object: &Value) -> Option<&Schema> {
+        let version = self
+            .versions
+            .iter()
+            .find(|version| object["apiVersion"] == version.api_version)?;
+        Some(&version.schema)
+    }
+}
+
+/// Brings a stored object up to the present schema of its version: fields that are gone go, and new defaults come.
+///
+/// # Errors
+///
+/// If its metadata is damaged, or the defaults make it too large.
+pub fn refresh(custom: &Custom, object: &mut Value) -> Result<(), String> {
+    let schema = custom.schema_of(object).unwrap_or(&custom.schema);
+    prune(schema, object)?;
+    let why = "the defaults in its definition make it larger than objects may be";
+    fill::fill_by(schema, object)
+        .then_some(())
+        .ok_or_else(|| why.to_owned())
+}
+
+/// A version in which fields may have owners.
+#[derive(Clone, Debug)]
+pub struct Version {
+    /// With its group.
+    pub api_version: String,
+    /// The schema of its objects.
+    pub schema: Arc<Schema>,
+    /// `specReplicasPath`, if it has the subresource `scale`.
+    pub replicas: Option<Vec<String>>,
 }
 
 /// Where the subresource `scale` finds its numbers: the names on the way to each field.

@@ -8,7 +8,7 @@ use regex_syntax::hir::{Class, Hir, HirKind};
 
 /// The largest size of all expressions of a definition together. They take some hundred milliseconds and 100 MB then. Only
 /// repeated classes of Unicode come near it.
-pub(super) const MOST_SIZE: u64 = 1_000_000;
+pub(crate) const MOST_SIZE: u64 = 1_000_000;
 
 /// More than an expression of the largest size takes.
 const MOST_BYTES: usize = 200 << 20;
@@ -18,6 +18,8 @@ const MOST_BYTES: usize = 200 << 20;
 pub struct Pattern {
     /// As it is written.
     pub text: Box<str>,
+    /// About how many steps it has.
+    pub(crate) size: u64,
     translated: Box<str>,
     regex: OnceLock<Option<Regex>>,
 }
@@ -26,8 +28,8 @@ impl Pattern {
     /// Reads an expression as Go does. `None` if it cannot be read, or is too large.
     #[must_use]
     pub fn read(text: &str) -> Option<Self> {
-        size(text).filter(|size| *size <= MOST_SIZE)?;
         Some(Self {
+            size: size(text).filter(|size| *size <= MOST_SIZE)?,
             text: text.into(),
             translated: translated(text)?.into(),
             regex: OnceLock::new(),
@@ -37,13 +39,17 @@ impl Pattern {
     /// Whether it matches a part of a text.
     #[must_use]
     pub fn matches(&self, text: &str) -> bool {
+        self.regex().is_none_or(|regex| regex.is_match(text))
+    }
+
+    pub(crate) fn regex(&self) -> Option<&Regex> {
         let regex = self.regex.get_or_init(|| {
             let built = RegexBuilder::new(&self.translated)
                 .size_limit(MOST_BYTES)
                 .build();
             built.ok()
         });
-        regex.as_ref().is_none_or(|regex| regex.is_match(text))
+        regex.as_ref()
     }
 }
 

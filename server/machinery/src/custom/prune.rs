@@ -39,7 +39,22 @@ fn refused(value: &Value, why: &str) -> Status {
     ))
 }
 
-fn prune(schema: &Schema, value: &mut Value) -> Result<Vec<String>, String> {
+/// The same in place. It returns the faults.
+pub(crate) fn prune(schema: &Schema, value: &mut Value) -> Result<Vec<String>, String> {
+    prune_with(Walk::default(), schema, value)
+}
+
+/// Reads the result of an apply. As upstream, it keeps its nulls, and validation refuses them.
+pub(crate) fn conform_applied(custom: &Custom, mut value: Value) -> Result<Value, Status> {
+    let walk = Walk {
+        keeps_nulls: true,
+        ..Walk::default()
+    };
+    prune_with(walk, &custom.schema, &mut value).map_err(|why| refused(&value, &why))?;
+    Ok(value)
+}
+
+fn prune_with(mut walk: Walk, schema: &Schema, value: &mut Value) -> Result<Vec<String>, String> {
     if !settle(value, DEPTH_LIMIT) {
         return Err("exceeded max depth".to_owned());
     }
@@ -53,7 +68,7 @@ fn prune(schema: &Schema, value: &mut Value) -> Result<Vec<String>, String> {
     if let Some(value) = object.get_mut("metadata") {
         metadata.check_metadata(value, &Place::Root)?;
     }
-    let mut walk = Walk::default();
+
     let keeps = keeps_unknown(schema);
     walk.object(object, schema, keeps, true, &Place::Root);
     if let Some(why) = walk.error {
@@ -66,6 +81,11 @@ fn prune(schema: &Schema, value: &mut Value) -> Result<Vec<String>, String> {
     faults.append(&mut walk.unknown.texts);
     faults.append(&mut walk.embedded.texts);
     Ok(faults)
+}
+
+/// Writes `1.0` as `1` everywhere, as it would be stored.
+pub fn settle_numbers(value: &mut Value) {
+    settle(value, DEPTH_LIMIT);
 }
 
 /// Makes whole numbers of those with a fraction of zero, as they are stored so. Fails if the value is nested too deeply.
@@ -143,6 +163,7 @@ impl Faults {
 
 #[derive(Default)]
 struct Walk {
+    keeps_nulls: bool,
     unknown: Faults,
     /// Those in the metadata of objects inside.
     embedded: Faults,
@@ -194,6 +215,7 @@ impl Walk {
             }
             if let Said::Schema(inner) = said
                 && value.is_null()
+                && !self.keeps_nulls
                 && !is_nullable(inner)
                 && default(inner).is_none()
             {

@@ -160,7 +160,7 @@ impl<'d> Reader<'d> {
             any_of: self.schemas(list("anyOf")),
             one_of: self.schemas(list("oneOf")),
             not: said.get("not").map(|one| Box::new(self.schema(one))),
-            validations: said.get("x-kubernetes-validations").cloned(),
+
             inside: Inside {
                 objects: inside.objects || is(said, "x-kubernetes-embedded-resource"),
                 ..inside
@@ -204,7 +204,7 @@ fn is_plain(said: &Map<String, Value>) -> bool {
     !text(said, "type").is_empty() && said.iter().all(is_known)
 }
 
-fn list_kind(said: &Map<String, Value>) -> ListKind {
+pub(crate) fn list_kind(said: &Map<String, Value>) -> ListKind {
     match text(said, "x-kubernetes-list-type") {
         "set" => ListKind::Set,
         "map" => ListKind::Map(texts(said, "x-kubernetes-list-map-keys")),

@@ -58,8 +58,7 @@ pub struct Rules {
     pub one_of: Vec<Schema>,
     /// A schema that the value may not follow.
     pub not: Option<Box<Schema>>,
-    /// `x-kubernetes-validations`, as it is written.
-    pub validations: Option<Value>,
+
     /// What there is in the value.
     pub inside: Inside,
 }

@@ -48,6 +48,17 @@ pub fn fill(kind: &Kind, object: &mut Value) {
     }
 }
 
+/// Gives an object the form that Go would write, without any default.
+pub(crate) fn shape(kind: &Kind, object: &mut Value) {
+    if let Some(definition) = kind.schema {
+        let walk = Walk {
+            has_defaults: false,
+            ..Walk::builtin()
+        };
+        walk.visit(&defined(definition), object, 0);
+    }
+}
+
 fn defined(definition: crate::schema::Definition) -> Schema {
     Schema {
         shape: Shape::Defined(definition),
@@ -62,6 +73,8 @@ struct Walk {
     table: &'static Table,
     /// Whether amounts in the maps of the current object keep parts that are smaller than a thousandth.
     is_unrounded: bool,
+    /// Whether steps 2 and 3 are done.
+    has_defaults: bool,
 }
 
 impl Walk {
@@ -70,6 +83,7 @@ impl Walk {
             schemas: Schemas::builtin(),
             table: Table::builtin(),
             is_unrounded: false,
+            has_defaults: true,
         }
     }
 
@@ -86,7 +100,7 @@ impl Walk {
                 let schema = self.schemas.get(*definition);
                 let plan = self.table.plan(*definition);
                 if let (Some(plan), Value::Object(object)) = (plan, &mut *value) {
-                    plan.apply(object);
+                    plan.apply(object, self.has_defaults);
                 }
                 let walk = Self {
                     is_unrounded: plan.is_some_and(|plan| plan.is_unrounded),

@@ -163,16 +163,18 @@ pub(super) struct Plan {
 
 impl Plan {
     /// Carries out the plan, in the order that [`super`] describes. Null counts as missing, as for pointers in Go.
-    pub(super) fn apply(&self, object: &mut Map<String, Value>) {
+    pub(super) fn apply(&self, object: &mut Map<String, Value>, has_defaults: bool) {
         object.retain(|name, value| {
             let is_dropped = is_empty(value) && self.dropped.contains(name.as_str());
             !is_dropped && !value.is_null()
         });
-        for row in &self.rows {
-            row.apply(object);
-        }
-        if let Some(rule) = self.rule {
-            rule(object);
+        if has_defaults {
+            for row in &self.rows {
+                row.apply(object);
+            }
+            if let Some(rule) = self.rule {
+                rule(object);
+            }
         }
         for (name, value) in &self.added {
             if !object.contains_key(&**name) {
@@ -210,7 +212,7 @@ impl Table {
     fn of(file: DefaultsFile, forms: &HashMap<String, FormText>, schemas: &Schemas) -> Self {
         let forms: HashMap<Definition, &FormText> = forms
             .iter()
-            .filter_map(|(name, form)| Some((named(schemas, name)?, form)))
+            .filter_map(|(name, form)| Some((schemas.short(name)?, form)))
             .collect();
         let mut plans: HashMap<Definition, Plan> = HashMap::new();
         for definition in reachable(schemas, forms.keys().copied()) {
@@ -218,32 +220,28 @@ impl Table {
             plans.insert(definition, plan);
         }
         for row in file.defaults {
-            for definition in row.at.iter().filter_map(|name| named(schemas, name)) {
+            for definition in row.at.iter().filter_map(|name| schemas.short(name)) {
                 let row = compile(&row, definition, &forms, schemas);
                 plans.entry(definition).or_default().rows.push(row);
             }
         }
-        for definition in file
-            .unrounded
-            .iter()
-            .filter_map(|name| named(schemas, name))
-        {
+        for definition in file.unrounded.iter().filter_map(|name| schemas.short(name)) {
             plans.entry(definition).or_default().is_unrounded = true;
         }
         for (name, rule) in rules::RULES {
-            if let Some(definition) = named(schemas, name) {
+            if let Some(definition) = schemas.short(name) {
                 plans.entry(definition).or_default().rule = Some(*rule);
             }
         }
         let created = file.created.into_iter().flat_map(|created| {
             let definitions = created.at.into_iter();
             definitions
-                .filter_map(move |name| Some((named(schemas, &name)?, created.status.clone())))
+                .filter_map(move |name| Some((schemas.short(&name)?, created.status.clone())))
         });
         Self {
             plans,
             created: created.collect(),
-            micro_time: named(schemas, "io.k8s.apimachinery.pkg.apis.meta.v1.MicroTime"),
+            micro_time: schemas.short("io.k8s.apimachinery.pkg.apis.meta.v1.MicroTime"),
         }
     }
 
@@ -276,15 +274,6 @@ fn reachable(schemas: &Schemas, from: impl Iterator<Item = Definition>) -> HashS
         }
     }
     found
-}
-
-/// Finds a definition by the name that the tables use.
-fn named(schemas: &Schemas, name: &str) -> Option<Definition> {
-    if name.starts_with("io.k8s.") {
-        schemas.named(name)
-    } else {
-        schemas.named(&format!("io.k8s.api.{name}"))
-    }
 }
 
 /// Whether Go needs a pointer to tell an empty value of this shape from a missing one.
@@ -407,10 +396,10 @@ mod tests {
         let names = names.chain(file.created.iter().flat_map(|row| &row.at));
         let names = names.chain(&file.unrounded);
         for name in names.chain(forms.keys()) {
-            assert!(named(schemas, name).is_some(), "{name}");
+            assert!(schemas.short(name).is_some(), "{name}");
         }
         for (name, _) in rules::RULES {
-            assert!(named(schemas, name).is_some(), "{name}");
+            assert!(schemas.short(name).is_some(), "{name}");
         }
     }
 
@@ -419,7 +408,7 @@ mod tests {
         let schemas = Schemas::builtin();
         for row in defaults().defaults {
             for name in &row.at {
-                let definition = named(schemas, name).unwrap();
+                let definition = schemas.short(name).unwrap();
                 let conditions = row
                     .when
                     .is
@@ -439,7 +428,7 @@ mod tests {
         let schemas = Schemas::builtin();
         let forms: HashMap<String, FormText> = serde_saphyr::from_str(FORMS).unwrap();
         for (name, form) in &forms {
-            let definition = schemas.get(named(schemas, name).unwrap());
+            let definition = schemas.get(schemas.short(name).unwrap());
             let fields = form
                 .kept
                 .iter()

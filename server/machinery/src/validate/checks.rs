@@ -129,7 +129,6 @@ pub(super) fn check(name: &str) -> Option<Check> {
         "requestsAndLimits" => warnings::check_quota,
         "certificate" => warnings::check_certificate,
         "lowercaseDriver" => warnings::check_driver,
-        "rulesOfDefinition" => definition::warn_of_rules,
         _ => return None,
     };
     Some(check)

@@ -133,7 +133,7 @@ fn check_finalizers(finalizers: &Place<'_>, has_standard_ones: bool, report: &mu
     }
 }
 
-fn check_managed_fields(managed: &Place<'_>, report: &mut Report) {
+pub(super) fn check_managed_fields(managed: &Place<'_>, report: &mut Report) {
     for entry in managed.items() {
         let operation = entry.at("operation");
         if !["Apply", "Update"].contains(&operation.text()) {

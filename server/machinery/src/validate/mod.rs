@@ -100,6 +100,18 @@ pub fn created(kind: &Kind, object: &Value) -> Vec<FieldError> {
     errors
 }
 
+/// Checks the names in `managedFields` that a client sends. Entries that cannot be read are no error: they are ignored.
+pub fn owners(owners: &Value) -> Vec<FieldError> {
+    let mut report = Report::default();
+    metadata::check_managed_fields(
+        &Place::whole(owners).called("metadata.managedFields"),
+        &mut report,
+    );
+    let mut errors = report.into_errors();
+    errors.retain(|error| error.fault == crate::status::Fault::TooLong);
+    errors
+}
+
 /// Checks the metadata of an object inside of a custom one. Its name may be missing.
 pub(crate) fn embedded(metadata: &Value) -> Vec<FieldError> {
     let mut report = Report::default();

@@ -18,8 +18,8 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use crate::etcd::Body;
 use crate::resource::live::Catalogue;
-use crate::resource::path::Query;
-use crate::resource::registry::Registry;
+use crate::resource::objects::Registry;
+use crate::resource::request::path::Query;
 use crate::resource::{Api, meta};
 use crate::watch::{Create, KeyRange, Listener, Told};
 

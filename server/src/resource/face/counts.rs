@@ -8,8 +8,8 @@ use store::View;
 
 use super::keys::ALL;
 use crate::resource::Api;
-use crate::resource::path::Query;
-use crate::resource::registry::end_of_prefix;
+use crate::resource::objects::end_of_prefix;
+use crate::resource::request::path::Query;
 
 /// The ranges of all keys that are not objects: those before `/registry/`, and those after it.
 const PLAIN: [[&str; 2]; 2] = [["\0", ALL], ["/registry0", "\0"]];

@@ -8,8 +8,9 @@ use serde_json::{Value, json};
 use store::Version;
 
 use super::keys::Owner;
-use crate::resource::path::Query;
-use crate::resource::{Api, error, meta, stored};
+use crate::resource::objects::stored;
+use crate::resource::request::path::Query;
+use crate::resource::{Api, error, meta};
 
 /// The most revisions in one answer. With `before`, the next answer continues from there.
 const REVISIONS: usize = 100;

@@ -13,7 +13,7 @@ pub(super) const ALL: &str = "/registry/";
 const PREFIX_PARTS: usize = 2;
 
 /// The kinds that are stored, by the prefix of their keys.
-pub(in crate::resource) struct Keys {
+pub(crate) struct Keys {
     /// In discovery's order. Each kind is here once, in the first version that is served.
     kinds: Vec<Arc<Kind>>,
     by_prefix: HashMap<String, Arc<Kind>>,
@@ -28,7 +28,7 @@ pub(super) struct Owner<'a> {
 }
 
 impl Keys {
-    pub(in crate::resource) fn new(kinds: &Kinds) -> Self {
+    pub(crate) fn new(kinds: &Kinds) -> Self {
         let mut listed = Vec::new();
         let mut by_prefix = HashMap::new();
         // The same objects may be served in several groups and versions.

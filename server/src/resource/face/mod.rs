@@ -16,14 +16,14 @@ use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use machinery::status::Status;
 use serde_json::Value;
 
-pub(super) use self::keys::Keys;
+pub(crate) use self::keys::Keys;
 use self::members::Asked;
-use super::path::Query;
-use super::who::User;
-use super::{Api, reply, unknown};
 use crate::channel::Dialer;
 use crate::etcd::Body;
 use crate::listen::Arriving;
+use crate::resource::request::path::Query;
+use crate::resource::who::User;
+use crate::resource::{Api, reply, unknown};
 
 const PAGE: &str = include_str!("page.html");
 const STYLE: &str = include_str!("page.css");
@@ -45,14 +45,14 @@ const PROTECTION: [(HeaderName, &str); 3] = [
 ];
 
 /// What the page needs beside the store.
-pub(super) struct Face {
+pub(crate) struct Face {
     asked: Asked,
     /// Connects to the client ports of other members.
     dialer: Dialer,
 }
 
 impl Face {
-    pub(super) fn new(dialer: Dialer) -> Self {
+    pub(crate) fn new(dialer: Dialer) -> Self {
         Self {
             asked: Asked::default(),
             dialer,
@@ -62,7 +62,7 @@ impl Face {
 
 impl Api {
     /// Answers a request for the page or its data. `None` if the request is for something else.
-    pub(super) async fn face(
+    pub(crate) async fn face(
         &self,
         user: &User,
         request: &Request<Arriving>,

@@ -498,10 +498,13 @@ function versionItem(version, older, isOpen, id, isCut) {
   const before = hasOlder ? linesOf(older) : [];
   const steps = version.type === "DELETED" ? [] : compare(before, lines);
   const count = (kind) => steps.filter((step) => step.kind === kind).length;
+  const isKnown = hasOlder || version.type === "ADDED";
+  const writers = isKnown ? managersOf(steps.filter((step) => step.kind === "added").map((step) => step.line)) : "";
   const summary = element("summary", {},
     element("span", { class: "number" }, String(version.revision)),
     element("span", { class: version.type in WORDS ? version.type : "" }, WORDS[version.type] ?? version.type),
     time("span", version.time),
+    writers ? element("span", { class: "soft by" }, `by ${writers}`) : null,
     hasOlder && version.type !== "DELETED"
       ? element("span", { class: "size" }, element("span", { class: "plus" }, `+${count("added")}`), " ", element("span", { class: "minus" }, `\u2212${count("removed")}`))
       : null);
@@ -514,7 +517,7 @@ function versionItem(version, older, isOpen, id, isCut) {
       return;
     }
     const pre = element("pre", { tabIndex: 0 });
-    const plain = () => pre.replaceChildren(...lines.map((line) => element("span", {}, shownOf(line))));
+    const plain = () => pre.replaceChildren(...lines.map((line) => lineElement(line, "", "")));
     if (!hasOlder) {
       plain();
       if (version.type === "MODIFIED" && !isCut) details.append(element("p", { class: "soft" }, "The version before this one is no longer kept."));
@@ -561,7 +564,8 @@ function linesOf(version) {
       delete object.metadata.annotations?.[APPLIED];
       if (isLeaf(object.metadata.annotations ?? null)) delete object.metadata.annotations;
     }
-    lines.push(...yaml(object, ""));
+    const entries = state.key.startsWith("/registry/") ? version.object?.metadata?.managedFields ?? [] : [];
+    lines.push(...yaml(object, "", entries.map((entry) => ({ ...entry, set: entry.fieldsV1 ?? {} }))));
     if (object?.kind === "Secret") lines.forEach((line) => { line.isSecret = /^(data|stringData)\b/.test(line.path); });
   } else {
     const text = version.text ?? version.base64 ?? "";
@@ -573,23 +577,52 @@ function linesOf(version) {
 
 const isLeaf = (value) => value === null || typeof value !== "object" || Object.keys(value).length === 0;
 
-function yaml(value, path) {
-  if (isLeaf(value)) return leaf(value).map((text) => ({ text, path }));
+// `owners` are the entries of managedFields that have something here, each with its set of the fields from here on.
+function yaml(value, path, owners) {
+  if (isLeaf(value)) return leaf(value).map((text) => ({ text, path, owners: owners.filter(({ set }) => isLeaf(set) || "." in set) }));
   if (Array.isArray(value)) {
-    return value.flatMap((item, place) => indent(yaml(item, `${path}[${typeof item?.name === "string" ? item.name : place}]`), "- ", "  "));
+    return value.flatMap((item, place) => {
+      const inner = `${path}[${typeof item?.name === "string" ? item.name : place}]`;
+      return indent(yaml(item, inner, below(owners, (set) => stepTo(item, set))), "- ", "  ");
+    });
   }
   return Object.entries(value).flatMap(([name, item]) => {
-    const inner = path === "" ? name : `${path}.${name}`;
+    const lines = yaml(item, path === "" ? name : `${path}.${name}`, below(owners, () => `f:${name}`));
     if (isLeaf(item)) {
-      const [first, ...rest] = indent(yaml(item, inner), `${quoted(name)}: `, "  ");
+      const [first, ...rest] = indent(lines, `${quoted(name)}: `, "  ");
       return [{ ...first, path }, ...rest];
     }
     const pad = Array.isArray(item) ? "" : "  ";
-    return [{ text: `${quoted(name)}:`, path }, ...indent(yaml(item, inner), pad, pad)];
+    return [{ text: `${quoted(name)}:`, path }, ...indent(lines, pad, pad)];
   });
 }
 
-const indent = (lines, first, rest) => lines.map((line, place) => ({ text: (place === 0 ? first : rest) + line.text, path: line.path }));
+// The owners of a part. If no set has parts, the value is owned as a whole.
+function below(owners, step) {
+  if (owners.every(({ set }) => isLeaf(set))) return owners;
+  return owners.map((owner) => ({ ...owner, set: owner.set[step(owner.set)] })).filter(({ set }) => set);
+}
+
+// The name of a list's item in a set: its keys, or its value.
+function stepTo(item, set) {
+  const first = Object.keys(set).find((step) => step.startsWith("k:{"));
+  if (first === undefined) return `v:${JSON.stringify(item)}`;
+  return `k:${JSON.stringify(item, Object.keys(JSON.parse(first.slice(2))))}`;
+}
+
+const managersOf = (lines) => [...new Set(lines.flatMap((line) => line.owners ?? []).map((owner) => owner.manager))].join(", ");
+
+// A line, with the owners of its field at the right.
+function lineElement(line, kind, mark) {
+  const span = element("span", { class: kind }, mark + shownOf(line));
+  if (line.owners?.length > 0) {
+    span.dataset.owners = managersOf([line]);
+    span.title = line.owners.map((owner) => `${owner.manager}: ${owner.operation} ${owner.time ?? ""}`).join("\n");
+  }
+  return span;
+}
+
+const indent = (lines, first, rest) => lines.map((line, place) => ({ ...line, text: (place === 0 ? first : rest) + line.text }));
 
 function leaf(value) {
   if (typeof value !== "string") return [JSON.stringify(value)];
@@ -664,7 +697,7 @@ function hunks(steps) {
       const first = steps.slice(place).find((one) => one.kind !== "kept");
       drawn.push(element("span", { class: "path" }, first.line.path || "object"));
     }
-    drawn.push(element("span", { class: step.kind }, `${marks[step.kind]} ${shownOf(step.line)}`));
+    drawn.push(lineElement(step.line, step.kind, `${marks[step.kind]} `));
   });
   if (drawn.length === 0) drawn.push(element("span", { class: "path" }, "Only hidden fields have changed: managedFields, or last-applied-configuration."));
   return drawn;

@@ -34,9 +34,7 @@ pub(super) async fn run(api: &Api) -> Result<(), Status> {
         {
             continue;
         }
-        let created = api
-            .create_object(kind, &namespace, object, false, api.registry.now())
-            .await;
+        let created = api.create_own(kind, &namespace, object).await;
         match created {
             Ok(_) => {}
             Err(error) if error.reason == Reason::AlreadyExists => {}

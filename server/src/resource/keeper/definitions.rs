@@ -1,26 +1,28 @@
 //! Definitions of custom kinds: gives them names that have become free, and deletes the objects of those that go.
 
+use std::sync::Arc;
+
 use machinery::custom::definition::CLEANUP;
 use machinery::custom::in_place;
 use machinery::status::{Reason, Status};
 
 use super::garbage;
 use super::graph::{Graph, Head};
-use crate::resource::verbs::Deletion;
-use crate::resource::{Api, hooks};
+use crate::resource::write::Deletion;
+use crate::resource::{Api, strategy};
 
 /// Brings a definition up to date, or finishes its deletion.
 pub(super) async fn look_after(api: &Api, graph: &Graph, key: &str) -> Result<bool, Status> {
     let Some(head) = graph.head(key) else {
         return Ok(true);
     };
-    let definitions = hooks::definitions(api);
+    let definitions = strategy::definitions(api);
     let name = &head.metadata.name;
     let catalogue = api.live.newest(&api.registry).await?;
     let is_ending = head.metadata.deletion_timestamp.is_some();
     if !is_ending || !head.metadata.finalizers.iter().any(|one| one == CLEANUP) {
         let settle = |definition: &mut _| {
-            hooks::settle(api, definition);
+            strategy::settle(api, definition);
         };
         return garbage::change(api, definitions, "", name, &settle).await;
     }
@@ -38,7 +40,7 @@ pub(super) async fn look_after(api: &Api, graph: &Graph, key: &str) -> Result<bo
 }
 
 /// Deletes all objects of a kind. Returns whether all are gone: some may wait for somebody to remove their finalizers.
-async fn is_empty_after(api: &Api, kind: &machinery::kind::Kind) -> Result<bool, Status> {
+async fn is_empty_after(api: &Api, kind: &Arc<machinery::kind::Kind>) -> Result<bool, Status> {
     let deletion = Deletion {
         policy: Some("Background".to_owned()),
         ..Deletion::default()
@@ -53,9 +55,9 @@ async fn is_empty_after(api: &Api, kind: &machinery::kind::Kind) -> Result<bool,
     api.registry.each(&view, &kind.key("", ""), note).await?;
     let mut is_empty = true;
     for (namespace, name) in names {
-        let deleted = api.delete_object(kind, &namespace, &name, &deletion, api.registry.now());
+        let deleted = api.delete_own(kind, &namespace, &name, &deletion);
         match deleted.await {
-            Ok(deleted) => is_empty &= deleted.is_gone,
+            Ok(deleted) => is_empty &= deleted.is_gone(),
             Err(gone) if gone.reason == Reason::NotFound => {}
             Err(error) => return Err(error),
         }

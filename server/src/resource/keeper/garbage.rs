@@ -1,6 +1,5 @@
 //! Deletes objects whose owners are gone, and owners that waited for the objects they own.
 
-use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
@@ -10,8 +9,8 @@ use machinery::status::{Reason, Status};
 use serde_json::Value;
 
 use super::graph::{FOREGROUND, Graph, Head, Metadata, ORPHAN, Owner};
-use crate::resource::registry::Change;
-use crate::resource::verbs::Deletion;
+
+use crate::resource::write::{Deletion, Edit};
 use crate::resource::{Api, meta};
 
 /// The kind of a head, if it is served. Objects may be stored in a version that is served no more: then another one will do.
@@ -24,10 +23,7 @@ pub(super) fn kind_of(api: &Api, api_version: &str, kind: &str) -> Option<Arc<Ki
         all.find(|one| one.group == group && one.kind == kind && one.custom.is_some())
     };
     let found = kinds.named(group, version, kind).or_else(other)?;
-    Some(match in_place(found) {
-        Cow::Borrowed(_) => found.clone(),
-        Cow::Owned(kind) => Arc::new(kind),
-    })
+    Some(in_place(found))
 }
 
 /// The owners of an object, as the store has them now. Each is read once, however often it is named.
@@ -121,27 +117,33 @@ pub(super) async fn check(api: &Api, graph: &Graph, key: &str) -> Result<bool, S
     delete(api, &kind, head, policy).await
 }
 
-async fn delete(api: &Api, kind: &Kind, head: &Head, policy: &str) -> Result<bool, Status> {
+async fn delete(api: &Api, kind: &Arc<Kind>, head: &Head, policy: &str) -> Result<bool, Status> {
     let metadata = &head.metadata;
     let deletion = Deletion {
         policy: Some(policy.to_owned()),
         uid: Some(metadata.uid.clone()),
         ..Deletion::default()
     };
-    let now = api.registry.now();
+
     let deleted = api
-        .delete_object(kind, &metadata.namespace, &metadata.name, &deletion, now)
+        .delete_own(kind, &metadata.namespace, &metadata.name, &deletion)
         .await;
     match deleted {
         Ok(_) => Ok(true),
-        // The object is gone, or another one has its name now. The graph will get an event about that.
-        Err(gone) if matches!(gone.reason, Reason::NotFound | Reason::Conflict) => Ok(true),
+        Err(gone) if gone.reason == Reason::NotFound => Ok(true),
+        // Another object has its name now, or its kind has another definition. The next look at the graph decides.
+        Err(error) if error.reason == Reason::Conflict => Ok(false),
         Err(error) => Err(error),
     }
 }
 
 /// Takes owners out of an object's list.
-async fn disown(api: &Api, kind: &Kind, head: &Head, owners: &[String]) -> Result<bool, Status> {
+async fn disown(
+    api: &Api,
+    kind: &Arc<Kind>,
+    head: &Head,
+    owners: &[String],
+) -> Result<bool, Status> {
     if owners.is_empty() {
         return Ok(true);
     }
@@ -165,23 +167,20 @@ async fn disown(api: &Api, kind: &Kind, head: &Head, owners: &[String]) -> Resul
 /// Changes an object. False if somebody else changed it at the same time, so that it must be tried again.
 pub(super) async fn change(
     api: &Api,
-    kind: &Kind,
+    kind: &Arc<Kind>,
     namespace: &str,
     name: &str,
     edit: &(dyn Fn(&mut Value) + Sync),
 ) -> Result<bool, Status> {
-    let key = kind.key(namespace, name);
-    let Some(current) = api.registry.look(&key)? else {
-        return Ok(true);
-    };
-    let old = current.value(kind)?;
-    let mut new = old.clone();
-    edit(&mut new);
-    if new == old {
-        return Ok(true);
+    match api
+        .write(&api.own("update", kind, namespace, name), &Edit::Tend(edit))
+        .await
+    {
+        Ok(_) => Ok(true),
+        Err(error) if error.reason == Reason::NotFound => Ok(true),
+        Err(error) if error.reason == Reason::Conflict => Ok(false),
+        Err(error) => Err(error),
     }
-    let written = api.write(kind, &key, &current, (&old, new), Change::default());
-    Ok(written.await?.is_some())
 }
 
 /// Lets an owner go that waits for the objects it owns, once they are gone or do not need it any more.
@@ -242,7 +241,7 @@ pub(super) async fn finish(api: &Api, graph: &Graph, key: &str) -> Result<bool, 
 /// Removes a finalizer of an object.
 pub(super) async fn unhold(
     api: &Api,
-    kind: &Kind,
+    kind: &Arc<Kind>,
     metadata: &Metadata,
     finalizer: &str,
 ) -> Result<bool, Status> {

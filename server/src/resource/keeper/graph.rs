@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::resource::hooks;
+use crate::resource::strategy;
 
 /// The finalizers that this server removes itself.
 pub(super) const ORPHAN: &str = "orphan";
@@ -78,7 +78,7 @@ impl Head {
     fn is_protected(&self) -> bool {
         let finalizers = &self.metadata.finalizers;
         self.is_being_deleted()
-            && hooks::protection(&self.kind)
+            && strategy::protection(&self.kind)
                 .is_some_and(|protection| finalizers.iter().any(|one| one == protection))
     }
 

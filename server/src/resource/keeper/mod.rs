@@ -20,8 +20,8 @@ use proto::etcd::mvccpb::event::EventType;
 use tokio::time::Instant;
 
 use self::graph::{Graph, Head, Task};
-use super::registry::end_of_prefix;
-use super::{Api, hooks};
+use crate::resource::objects::end_of_prefix;
+use crate::resource::{Api, strategy};
 use crate::watch::{Create, KeyRange, Listener, Told};
 
 /// Where all objects are.
@@ -35,7 +35,7 @@ const AGAIN: Duration = Duration::from_secs(1);
 
 /// Knows what is served, and looks after the objects, for as long as the node runs.
 pub(crate) async fn run(api: Arc<Api>) {
-    let definitions = hooks::definitions(&api);
+    let definitions = strategy::definitions(&api);
     tokio::join!(
         api.live.follow(&api.registry, definitions),
         lead_again(&api)
@@ -142,8 +142,8 @@ fn hear(graph: &mut Graph, told: Told, tasks: &mut BTreeSet<Task>) -> Result<(),
             Ok(())
         }
         Told::Progress(_) => Ok(()),
-        Told::Compacted(revision) => Err(super::error::too_old(revision - 1, revision)),
-        Told::Ended => Err(super::error::broken()),
+        Told::Compacted(revision) => Err(crate::resource::error::too_old(revision - 1, revision)),
+        Told::Ended => Err(crate::resource::error::broken()),
     }
 }
 

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::garbage;
 use super::graph::{Graph, Head};
-use crate::resource::verbs::Deletion;
+use crate::resource::write::Deletion;
 use crate::resource::{Api, meta};
 
 /// The finalizer that this server removes itself.
@@ -40,11 +40,7 @@ async fn furnish(api: &Api, namespace: &str) -> Result<bool, Status> {
         "apiVersion": "v1",
         "metadata": { "name": "default", "namespace": namespace },
     });
-    let now = api.registry.now();
-    match api
-        .create_object(accounts, namespace, account, false, now)
-        .await
-    {
+    match api.create_own(accounts, namespace, account).await {
         Ok(_) => Ok(true),
         Err(error) if error.reason == Reason::AlreadyExists => Ok(true),
         // The namespace is being deleted.
@@ -178,7 +174,7 @@ async fn empty(api: &Api, graph: &Graph, head: &Head) -> Result<bool, Status> {
         let Some(kind) = garbage::kind_of(api, &one.api_version, &one.kind) else {
             continue;
         };
-        let kind = &*kind;
+        let kind = &kind;
         is_empty = false;
         if one.metadata.deletion_timestamp.is_some() && !one.metadata.finalizers.is_empty() {
             // Somebody else must remove the finalizers first.
@@ -194,11 +190,11 @@ async fn empty(api: &Api, graph: &Graph, head: &Head) -> Result<bool, Status> {
             continue;
         }
         let deleted = api
-            .delete_object(kind, name, &one.metadata.name, &deletion, now)
+            .delete_own(kind, name, &one.metadata.name, &deletion)
             .await;
         match deleted {
-            Ok(deleted) if deleted.is_gone => {}
-            Ok(deleted) => waiting.count(kind, meta::finalizers(&deleted.object).into_iter()),
+            Ok(deleted) if deleted.is_gone() => {}
+            Ok(deleted) => waiting.count(kind, meta::finalizers(&deleted.object.value).into_iter()),
             Err(gone) if gone.reason == Reason::NotFound => {}
             Err(error) => return Err(error),
         }

@@ -3,8 +3,9 @@
 use machinery::status::Status;
 
 use super::graph::Graph;
-use crate::resource::registry::Change;
-use crate::resource::{Api, hooks, stored};
+use crate::resource::objects::Change;
+use crate::resource::objects::stored;
+use crate::resource::{Api, strategy};
 
 /// Writes how much of a quota is used, if that has changed. True once that is done.
 pub(super) async fn count(api: &Api, graph: &Graph, key: &str) -> Result<bool, Status> {
@@ -17,7 +18,7 @@ pub(super) async fn count(api: &Api, graph: &Graph, key: &str) -> Result<bool, S
         return Ok(true);
     };
     let mut quota = current.value(quotas)?;
-    let status = hooks::recounted(api, &head.metadata.namespace, &quota)?;
+    let status = strategy::recounted(api, &head.metadata.namespace, &quota)?;
     if quota["status"] == status {
         return Ok(true);
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use machinery::kind::Kind;
 use machinery::status::{Reason, Status};
@@ -48,12 +49,10 @@ pub(super) async fn run(api: &Api) -> Result<(), Status> {
 }
 
 /// Creates an object, or updates some of its fields.
-async fn keep(api: &Api, kind: &Kind, object: Value, fields: &[&str]) -> Result<(), Status> {
+async fn keep(api: &Api, kind: &Arc<Kind>, object: Value, fields: &[&str]) -> Result<(), Status> {
     let key = kind.key("default", "kubernetes");
     if api.registry.look(&key)?.is_none() {
-        let created = api
-            .create_object(kind, "default", object, false, api.registry.now())
-            .await;
+        let created = api.create_own(kind, "default", object).await;
         return match created {
             Err(error) if error.reason != Reason::AlreadyExists => Err(error),
             _ => Ok(()),

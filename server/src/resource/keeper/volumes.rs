@@ -5,14 +5,14 @@ use serde_json::Value;
 
 use super::garbage;
 use super::graph::Graph;
-use crate::resource::{Api, hooks, meta};
+use crate::resource::{Api, meta, strategy};
 
 /// Removes the finalizer that protects an object from being deleted while it is in use. False if it still is.
 pub(super) async fn release(api: &Api, graph: &Graph, key: &str) -> Result<bool, Status> {
     let Some(head) = graph.head(key) else {
         return Ok(true);
     };
-    let Some(finalizer) = hooks::protection(&head.kind) else {
+    let Some(finalizer) = strategy::protection(&head.kind) else {
         return Ok(true);
     };
     let metadata = &head.metadata;
@@ -24,7 +24,7 @@ pub(super) async fn release(api: &Api, graph: &Graph, key: &str) -> Result<bool,
         (kind, is_bound)
     } else {
         let pods = api.kind("", "v1", "pods");
-        let pods = hooks::objects(
+        let pods = strategy::objects(
             api,
             &api.registry.reader().view(),
             pods,

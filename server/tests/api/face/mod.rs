@@ -299,6 +299,15 @@ fn the_page_shows_why_an_object_waits_and_hides_the_values_of_secrets() {
     for reason in ["0 of 2 replicas are available.", "FailedCreate: no room"] {
         browser.wait_for(&format!("{reasons}.includes('{reason}')"));
     }
+    let scale = json!({ "metadata": { "name": "web" }, "spec": { "replicas": 7 } });
+    api.send(
+        "PUT",
+        "/apis/apps/v1/namespaces/default/deployments/web/scale?fieldManager=scaler",
+        &scale,
+    );
+    browser.wait_for("document.querySelector('#object .by')?.innerText === 'by scaler'");
+    browser.evaluate("document.querySelector('#object details').open = true");
+    browser.wait_for("document.querySelector('#object .added[data-owners=scaler]')?.innerText.includes('replicas: 7')");
     browser.evaluate("location.hash = '#/registry/secrets/default/door'");
     let shown = "document.querySelector('#object').innerText";
     browser.wait_for(&format!("{shown}.includes('password: (hidden)')"));

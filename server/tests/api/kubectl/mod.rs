@@ -171,3 +171,17 @@ fn kubectl_works_through_a_follower_of_three() {
     let follower = targets.iter().find(|target| !leads(target)).unwrap();
     all_pass(follower, 1);
 }
+
+/// Shows that the cases are right. Only those that need no controller manager can pass.
+#[test]
+#[ignore = "needs kube-apiserver: make compare-api"]
+fn the_chosen_cases_hold_for_kube_apiserver() {
+    let upstream = crate::compared::upstream::Upstream::start();
+    all_pass(
+        &Target {
+            api: upstream.endpoint.clone(),
+            etcd: String::new(),
+        },
+        0,
+    );
+}

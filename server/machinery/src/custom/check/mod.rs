@@ -4,10 +4,12 @@
 //!   `report`: their errors in upstream's words;
 //! - `before`: what of an object was there before, so that old errors can be tolerated;
 //! - `objects`: objects of Kubernetes inside of others; `keys`: lists whose items must differ; `scale`: the numbers that
-//!   the subresource `scale` shows.
+//!   the subresource `scale` shows;
+//! - `expressions`: rules in CEL, which come last.
 
 mod alternatives;
 mod before;
+mod expressions;
 mod keys;
 mod numbers;
 mod objects;
@@ -16,6 +18,9 @@ mod scale;
 mod walk;
 
 use serde_json::Value;
+
+pub use expressions::follow_rules;
+pub(super) use expressions::of_default;
 
 use super::Custom;
 use super::place::Place;

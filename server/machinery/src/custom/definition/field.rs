@@ -6,7 +6,7 @@ use serde_json::Value;
 type Found<'a> = (Vec<String>, &'a Value);
 
 /// Finds the field that a path names. Errors are upstream's.
-pub(super) fn find<'a>(
+pub(crate) fn find<'a>(
     schema: &'a Value,
     path: &str,
     has_brackets: bool,

@@ -2,17 +2,18 @@
 //!
 //! Defaults of definitions are filled in by [`crate::defaults`], as for all kinds that ship with the binary. `check` has
 //! the rules for definitions: `version` and `conversion` for what is around the schemas; `structural` with `restrictions`,
-//! `words`, `defaults` and `rules` for the schemas. `ratchet` relaxes rules that the old definition broke already.
+//! `words`, `defaults`, `rules` and `expressions` for the schemas. `ratchet` relaxes rules that the old definition broke already.
 //! [`settle`] decides about names, and writes the status.
 
 mod approval;
 mod certificates;
 mod conversion;
 mod defaults;
-mod field;
+mod expressions;
+pub(super) mod field;
 mod names;
 mod node;
-mod pattern;
+pub(crate) mod pattern;
 mod ratchet;
 mod restrictions;
 mod rules;
@@ -47,21 +48,6 @@ fn condition<'a>(definition: &Place<'a>, name: &str) -> Option<Place<'a>> {
 /// Whether a condition holds.
 pub(super) fn is_true(definition: &Place<'_>, name: &str) -> bool {
     condition(definition, name).is_some_and(|condition| condition.at("status").text() == "True")
-}
-
-/// Says that rules in CEL are not evaluated.
-pub(crate) fn warn_of_rules(definition: &Place<'_>, report: &mut Report) {
-    let has_rules = |version: Place<'_>| {
-        let schema = version.at("schema.openAPIV3Schema");
-        node::any(schema.value, |node| {
-            node.has_some("x-kubernetes-validations")
-        })
-    };
-    if definition.at("spec.versions").items().any(has_rules) {
-        report.warn(
-            "x-kubernetes-validations has no effect yet: rules in CEL are kept, but not evaluated",
-        );
-    }
 }
 
 /// Rules for definitions of custom kinds.
@@ -126,7 +112,11 @@ fn check_patterns(versions: &Place<'_>, report: &mut Report) {
 
 /// Rules for the status of a definition.
 pub(crate) fn check_status(definition: &Place<'_>, report: &mut Report) {
-    check_names(&definition.at("status.acceptedNames"), report);
+    // Names are accepted in the same write, so their faults would be told twice.
+    let accepted = definition.at("status.acceptedNames");
+    if accepted.value != definition.at("spec.names").value {
+        check_names(&accepted, report);
+    }
 }
 
 fn check_spec(spec: &Place<'_>, strictness: &Strictness<'_>, report: &mut Report) {
@@ -270,6 +260,9 @@ impl Checker<'_> {
             && report.len() == before
         {
             report.invalid_value(place, json!(""), words);
+        }
+        if report.len() == before && !report.is_full() {
+            expressions::check(&schema, &self.strictness.former, report);
         }
     }
 }

@@ -3,7 +3,7 @@
 //! Other libraries know other patterns. Reading it here, too, keeps the server from refusing what upstream accepts.
 
 /// What is wrong with a pattern, in Go's words.
-pub(super) fn fault(pattern: &str) -> Option<String> {
+pub(crate) fn fault(pattern: &str) -> Option<String> {
     let mut reader = Reader {
         whole: pattern,
         rest: pattern,

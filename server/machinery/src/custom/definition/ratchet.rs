@@ -28,6 +28,8 @@ pub(super) struct Strictness<'a> {
     pub(super) certificates: bool,
     /// Versions that may keep more selectable fields than allowed.
     pub(super) many_fields: HashSet<&'a str>,
+    /// The old schemas. Their expressions are not checked again.
+    pub(super) former: Vec<&'a Value>,
 }
 
 impl<'a> Strictness<'a> {
@@ -44,6 +46,7 @@ impl<'a> Strictness<'a> {
                 known_reviews: true,
                 certificates: false,
                 many_fields: HashSet::new(),
+                former: Vec::new(),
             };
         };
         let versions: Vec<Place<'_>> = old.at("spec.versions").items().collect();
@@ -66,6 +69,7 @@ impl<'a> Strictness<'a> {
                 || reviews.iter().any(|one| ["v1", "v1beta1"].contains(one)),
             certificates: is_true(old, "Established") && !may_keep_bundle,
             many_fields: version::with_many_fields(new, &versions),
+            former: schemas,
         }
     }
 }

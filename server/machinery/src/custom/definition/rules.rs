@@ -1,7 +1,4 @@
 //! The rules of a schema in CEL, `x-kubernetes-validations`: only what surrounds the expressions.
-//!
-//! Expressions are not compiled. Whoever adds that has to do it in [`check`], where upstream does it, too: after all other
-//! errors of the schema, and only if there are none.
 
 use super::field;
 use super::node::Node;

@@ -46,3 +46,8 @@ pub(super) fn named(name: &str) -> Option<Check> {
     let found = FORMATS.iter().find(|(known, _)| *known == name);
     found.map(|(_, check)| *check)
 }
+
+/// Whether text has the format with this name.
+pub(crate) fn has_format(name: &str, text: &str) -> bool {
+    named(name).is_none_or(|check| check(text))
+}

@@ -1,0 +1,225 @@
+//! What single requests cost a Kubernetes API: applies, updates with owners and rules, and very many definitions.
+
+use std::time::Instant;
+
+use anyhow::Result;
+use http::Method;
+use serde_json::{Map, Value, json};
+
+use super::api::{self, Call, DEPLOYMENTS};
+use super::plane::{Plane, Setup};
+use super::{HOLDFAST, SERVERS};
+use crate::args::{Args, Command};
+use crate::report::{self, Found, Goal, Layout, Limit, Report};
+
+/// `holdfast-bench objects`.
+pub(crate) const COMMAND: Command = Command {
+    name: "objects",
+    about: "what applies, rules and many definitions cost, beside kube-apiserver",
+    help: &[
+        "\
+server CPU of single requests, on one node of Holdfast and on kube-apiserver with etcd; prints a table
+  --rounds N          times that each request is measured (5)
+  --definitions N     definitions with five versions each, which only Holdfast gets (1000)",
+        super::PROGRAMS,
+        report::HELP,
+    ],
+    run: main,
+};
+
+const APPLY: &str = "apply of a Deployment, us";
+const UPDATE: &str = "update of a Deployment, us";
+const UNOWNED: &str = "the same without managed fields, us";
+const OWNERS: &str = "managed fields add, %";
+const RULES: &str = "update of a custom object with 20 rules, us";
+const INSTALL: &str = "all definitions are installed after, s";
+const MEMORY: &str = "memory with them, MB";
+const DISCOVERY: &str = "first discovery after a change, ms";
+const OPENAPI: &str = "first index of OpenAPI after a change, ms";
+
+const GOALS: &[Goal] = &[
+    (APPLY, "", Limit::AtMost(150.0)),
+    (OWNERS, "", Limit::AtMost(15.0)),
+    (RULES, "", Limit::AtMost(100.0)),
+    (INSTALL, "", Limit::AtMost(60.0)),
+    (MEMORY, "", Limit::AtMost(300.0)),
+    (DISCOVERY, "", Limit::AtMost(50.0)),
+    (OPENAPI, "", Limit::AtMost(50.0)),
+];
+
+const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+const RULED: &str = "/apis/ruled.example.com/v1/namespaces/default/k0s";
+
+fn main(args: &Args) -> Result<()> {
+    report::prepare(args)?;
+    let (rounds, definitions) = (
+        args.value("rounds")?.unwrap_or(5),
+        args.value("definitions")?.unwrap_or(1000),
+    );
+    let names = args.choice("servers", &SERVERS)?;
+    let (setup, conditions) = Setup::new(args, &names, None)?;
+    let mut found = Vec::new();
+    for server in names {
+        let mut note = |row: &str, value: f64| {
+            eprintln!("{server}: {row}: {value:.1}");
+            found.push(Found::one(row, server, value));
+        };
+        setup.run(server, |plane| requests(plane, rounds, &mut note))?;
+        if server == HOLDFAST && definitions > 0 {
+            setup.run(server, |plane| {
+                many_definitions(plane, definitions, &mut note)
+            })?;
+        }
+    }
+    let mut report = Report::new(conditions);
+    report.say(format!(
+        "{} clients share one connection with TLS, and each changes an object of its own. Times in us are the CPU of the server for one \
+         request; `kube-apiserver` is that and its etcd. A figure is the median of {rounds} rounds. There are {definitions} definitions.",
+        api::CLIENTS
+    ));
+    report.show(Layout::of_figures("request", &SERVERS, GOALS).table(&found));
+    report.publish(args, &found)
+}
+
+/// Server CPU for one of many calls, in microseconds.
+fn cost(plane: &mut Plane, call: &dyn Fn(usize, u32, &str) -> Call) -> Result<f64> {
+    let before = plane.server_usage()?.cpu_seconds;
+    let count = plane.api.flood(call)?;
+    Ok((plane.server_usage()?.cpu_seconds - before) * 1e6 / f64::from(count))
+}
+
+fn requests(plane: &mut Plane, rounds: u32, note: &mut dyn FnMut(&str, f64)) -> Result<()> {
+    plane.api.create(
+        DEFINITIONS,
+        &definition("ruled.example.com", 0, 1, &ruled_schema()),
+    )?;
+    plane.rest(std::time::Duration::from_secs(6))?;
+    for client in 0..api::CLIENTS {
+        for kind in ["owned", "unowned"] {
+            plane.api.create(
+                DEPLOYMENTS,
+                &api::deployment(&format!("{kind}-{client}"), 0),
+            )?;
+        }
+        let mut unowned = api::deployment(&format!("unowned-{client}"), 0);
+        unowned["metadata"]["managedFields"] = json!([{}]);
+        plane.api.call(Call::new(
+            Method::PUT,
+            format!("{DEPLOYMENTS}/unowned-{client}"),
+            &unowned,
+        ))?;
+        plane.api.create(RULED, &ruled(client, 0, ""))?;
+    }
+    let deployment = |method: Method, kind: &'static str| {
+        move |client, number, _: &str| {
+            let name = format!("{kind}-{client}");
+            Call::new(
+                method.clone(),
+                format!("{DEPLOYMENTS}/{name}?fieldManager=holdfast-bench"),
+                &api::deployment(&name, number),
+            )
+        }
+    };
+    for _ in 0..rounds {
+        note(APPLY, cost(plane, &deployment(Method::PATCH, "applied"))?);
+        let with = cost(plane, &deployment(Method::PUT, "owned"))?;
+        let without = cost(plane, &deployment(Method::PUT, "unowned"))?;
+        note(UPDATE, with);
+        note(UNOWNED, without);
+        note(OWNERS, (with / without - 1.0) * 100.0);
+        let update = |client, number, version: &str| match version {
+            "" => Call::get(format!("{RULED}/o{client}")),
+            _ => Call::new(
+                Method::PUT,
+                format!("{RULED}/o{client}"),
+                &ruled(client, number, version),
+            ),
+        };
+        note(RULES, cost(plane, &update)?);
+    }
+    Ok(())
+}
+
+fn many_definitions(plane: &mut Plane, count: u32, note: &mut dyn FnMut(&str, f64)) -> Result<()> {
+    // About 40 KB, as a provider of Crossplane has them.
+    let field = |number| {
+        (
+            format!("field{number}"),
+            json!({ "type": "string", "description": format!("What field {number} is good for. ").repeat(6) }),
+        )
+    };
+    let schema = json!({
+        "type": "object", "properties": (0..200).map(field).collect::<Map<_, _>>(),
+        "x-kubernetes-validations": [{ "rule": "has(self.field0) || has(self.field1)" }],
+    });
+    let define = |plane: &mut Plane, number| {
+        plane.api.create(
+            DEFINITIONS,
+            &definition(&format!("g{}.example.com", number / 10), number, 5, &schema),
+        )
+    };
+    let begin = Instant::now();
+    (0..count).try_for_each(|number| define(plane, number))?;
+    note(INSTALL, begin.elapsed().as_secs_f64());
+    for number in count..count + 5 {
+        define(plane, number)?;
+        let accept = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
+        for (row, call) in [
+            (
+                DISCOVERY,
+                Call {
+                    accept,
+                    ..Call::get("/apis")
+                },
+            ),
+            (OPENAPI, Call::get("/openapi/v3")),
+        ] {
+            let begin = Instant::now();
+            plane.api.call(call)?;
+            note(row, begin.elapsed().as_secs_f64() * 1e3);
+        }
+    }
+    note(MEMORY, plane.server_usage()?.rss_kib as f64 * 1024.0 / 1e6);
+    Ok(())
+}
+
+fn definition(group: &str, number: u32, versions: u32, spec: &Value) -> Value {
+    let schema = json!({ "openAPIV3Schema": { "type": "object", "properties": { "spec": spec } } });
+    let version = |number| json!({ "name": format!("v{number}"), "served": true, "storage": number == 1, "subresources": { "status": {} }, "schema": schema });
+    json!({
+        "metadata": { "name": format!("k{number}s.{group}") },
+        "spec": {
+            "group": group, "scope": "Namespaced", "names": { "plural": format!("k{number}s"), "kind": format!("K{number}") },
+            "versions": (1..=versions).map(version).collect::<Value>(),
+        },
+    })
+}
+
+/// Five usual rules, four times each.
+fn ruled_schema() -> Value {
+    let rules = (0..4).flat_map(|number| {
+        [
+            format!("self.least <= self.count + {number} && self.count <= self.most"),
+            format!("!has(self.name) || self.name.matches('^[a-z]{{{number},}}$')"),
+            format!("self.name == oldSelf.name || self.count == {number}"),
+            format!("self.ports.all(port, port > {number})"),
+            format!("self.name in ['web', 'cache', 'other-{number}']"),
+        ]
+    });
+    let number = json!({ "type": "integer" });
+    json!({
+        "type": "object",
+        "properties": {
+            "least": number, "most": number, "count": number, "name": { "type": "string", "maxLength": 63 },
+            "ports": { "type": "array", "maxItems": 10, "items": number },
+        },
+        "x-kubernetes-validations": rules.map(|rule| json!({ "rule": rule })).collect::<Value>(),
+    })
+}
+
+fn ruled(client: usize, count: u32, version: &str) -> Value {
+    json!({
+        "apiVersion": "ruled.example.com/v1", "kind": "K0", "metadata": { "name": format!("o{client}"), "resourceVersion": version },
+        "spec": { "least": 0, "count": count, "most": 1_000_000, "name": "web", "ports": [80, 443, 8080] },
+    })
+}

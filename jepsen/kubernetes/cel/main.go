@@ -1,0 +1,155 @@
+// Asks Kubernetes' own CEL about many expressions, and prints its answers as lines of JSON, for server/machinery/tests/cel.
+//
+// usage: cel SUBJECT SEED COUNT
+//
+// The expressions are Google's conformance cases, those in the tests of upstream's libraries, and COUNT random ones about the
+// object in the file SUBJECT.
+package main
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"os"
+	"regexp"
+	"strconv"
+
+	"github.com/google/cel-go/cel"
+	"github.com/google/cel-go/common/types"
+	"github.com/google/cel-go/common/types/ref"
+	"github.com/google/cel-go/common/types/traits"
+	"k8s.io/apiextensions-apiserver/pkg/apis/apiextensions"
+	v1 "k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1"
+	"k8s.io/apiextensions-apiserver/pkg/apiserver/schema"
+	rules "k8s.io/apiextensions-apiserver/pkg/apiserver/schema/cel"
+	"k8s.io/apiextensions-apiserver/pkg/apiserver/schema/cel/model"
+	"k8s.io/apimachinery/pkg/util/version"
+	"k8s.io/apimachinery/pkg/util/yaml"
+	declared "k8s.io/apiserver/pkg/cel"
+	"k8s.io/apiserver/pkg/cel/environment"
+)
+
+type answer = map[string]any
+
+type oracle struct {
+	base   *environment.EnvSet
+	env    *cel.Env
+	schema *schema.Structural
+	self   *declared.DeclType
+	value  ref.Val
+}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
+
+func main() {
+	var subject map[string]any
+	var written v1.JSONSchemaProps
+	var internal apiextensions.JSONSchemaProps
+	must(0, yaml.Unmarshal(must(os.ReadFile(os.Args[1])), &subject))
+	must(0, json.Unmarshal(must(json.Marshal(subject["schema"])), &written))
+	must(0, v1.Convert_v1_JSONSchemaProps_To_apiextensions_JSONSchemaProps(&written, &internal, nil))
+	o := oracle{base: environment.MustBaseEnvSet(version.MajorMinor(1, 36)), schema: must(schema.NewStructural(&internal))}
+	o.self = model.SchemaDeclType(o.schema, false).MaybeAssignTypeName("selfType")
+	o.value = rules.UnstructuredToVal(subject["self"], o.schema)
+	o.env = must(o.base.Extend(environment.VersionedOptions{
+		IntroducedVersion: version.MajorMinor(1, 0),
+		EnvOptions:        []cel.EnvOption{cel.Variable("self", o.self.CelType())},
+		DeclTypes:         []*declared.DeclType{o.self},
+	})).NewExpressionsEnv()
+
+	out := json.NewEncoder(os.Stdout)
+	out.SetEscapeHTML(false)
+	tell := func(one answer) { must(0, out.Encode(one)) }
+	o.conformance(tell)
+	o.harvest(tell)
+	for _, text := range subject["expressions"].([]any) {
+		tell(o.ask(text.(string)))
+	}
+	maker := newMaker(&o, int64(must(strconv.Atoi(os.Args[2]))))
+	for range must(strconv.Atoi(os.Args[3])) {
+		tell(o.ask(maker.any()))
+	}
+}
+
+var earlyEnd = regexp.MustCompile(`(?s)(\{[^}]*,[^}]*\}|transformMapEntry).*\.(all|exists)`)
+var objectName = regexp.MustCompile(`selfType(\.[@\w]+)*`)
+
+func (o *oracle) ask(text string) (told answer) {
+	// Upstream panics on a few expressions, such as [?dyn(1)].
+	defer func() {
+		if recover() != nil {
+			told = answer{}
+		}
+	}()
+	told = answer{"text": text}
+	tree, issues := o.env.Compile(text)
+	if issues.Err() != nil {
+		told["refused"] = objectName.ReplaceAllString(issues.String(), "object")
+		return told
+	}
+	program, err := o.env.Program(tree)
+	if err != nil {
+		told["refused"] = err.Error()
+		return told
+	}
+	told["type"] = objectName.ReplaceAllString(cel.FormatCELType(tree.OutputType()), "object")
+	// Only rules have estimates, and they must be of type bool. What is around the text costs 20.
+	ruled := *o.schema
+	ruled.XValidations = v1.ValidationRules{{Rule: "[" + text + "\n] == []"}}
+	told["estimate"] = must(rules.Compile(&ruled, o.self, 1000000, o.base, rules.NewExpressionsEnvLoader()))[0].MaxCost
+	value, details, err := program.Eval(map[string]any{"self": o.value})
+	if err != nil {
+		told["error"] = err.Error()
+		return told
+	}
+	told["value"], told["cost"] = plain(value), *details.ActualCost()
+	// Go's maps have no order, so a loop that ends early has no certain cost.
+	if earlyEnd.MatchString(text) {
+		delete(told, "cost")
+	}
+	return told
+}
+
+func shown(value ref.Val) string {
+	switch value.(type) {
+	case types.String, types.Bool, types.Int, types.Uint, types.Double, types.Duration, types.Timestamp, *types.Type, declared.IP, declared.CIDR:
+		return fmt.Sprint(value.ConvertToType(types.StringType).Value())
+	}
+	return value.Type().TypeName()
+}
+
+// A value as Holdfast's Program::run gives it.
+func plain(value ref.Val) any {
+	switch value := value.(type) {
+	case types.Null:
+		return nil
+	case types.Bool, types.Int, types.String:
+		return value.Value()
+	case types.Bytes:
+		return "bytes(" + base64.StdEncoding.EncodeToString(value) + ")"
+	case *types.Optional:
+		if value.HasValue() {
+			return plain(value.GetValue())
+		}
+		return nil
+	case traits.Lister:
+		items := []any{}
+		for each := value.Iterator(); each.HasNext() == types.True; {
+			items = append(items, plain(each.Next()))
+		}
+		return items
+	case traits.Mapper:
+		entries := answer{}
+		for each := value.Iterator(); each.HasNext() == types.True; {
+			key := each.Next()
+			entries[shown(key)] = plain(value.Get(key))
+		}
+		return entries
+	}
+	return value.Type().TypeName() + "(" + shown(value) + ")"
+}

@@ -1,0 +1,218 @@
+//! The entries of `metadata.managedFields`: who owns which fields, and since when.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::set::{Set, write_escaped};
+
+/// With more entries of updates than these, the oldest are joined.
+const MOST_UPDATES: usize = 10;
+
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Operation {
+    Apply,
+    Update,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq)]
+pub(super) enum FieldsType {
+    FieldsV1,
+}
+
+#[derive(Clone, Debug, Deserialize, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Entry<'a> {
+    #[serde(borrow, default)]
+    pub(super) manager: Cow<'a, str>,
+    pub(super) operation: Operation,
+    #[serde(borrow)]
+    pub(super) api_version: Cow<'a, str>,
+    /// RFC 3339 in UTC, so times are in order as text. Empty if there is none.
+    #[serde(borrow, default)]
+    pub(super) time: Cow<'a, str>,
+    pub(super) fields_type: FieldsType,
+    #[serde(default, rename = "fieldsV1")]
+    pub(super) fields: Set,
+    #[serde(borrow, default)]
+    pub(super) subresource: Cow<'a, str>,
+}
+
+impl Entry<'_> {
+    /// What tells an entry from the others, in the order of upstream's errors. A manager has one entry for its applies in
+    /// all versions.
+    pub(super) fn identity(&self) -> (&str, Operation, &str, bool, &str) {
+        let version = if self.operation == Operation::Update {
+            &*self.api_version
+        } else {
+            ""
+        };
+        (
+            &self.manager,
+            self.operation,
+            version,
+            self.subresource.is_empty(),
+            &self.subresource,
+        )
+    }
+
+    /// As errors name it.
+    pub(super) fn shown(&self) -> String {
+        let mut text = format!("{:?}", self.manager);
+        if !self.subresource.is_empty() {
+            text += &format!(" with subresource {:?}", self.subresource);
+        }
+        if self.operation == Operation::Update {
+            text += &format!(" using {}", self.api_version);
+        }
+        text
+    }
+
+    fn write(&self, out: &mut String) {
+        fn field(name: &str, text: &str, out: &mut String) {
+            if !text.is_empty() {
+                out.push_str(name);
+                write_escaped(text, out);
+                out.push_str("\",");
+            }
+        }
+        let operation = if self.operation == Operation::Apply {
+            "Apply"
+        } else {
+            "Update"
+        };
+        out.push('{');
+        field("\"manager\":\"", &self.manager, out);
+        field("\"operation\":\"", operation, out);
+        field("\"apiVersion\":\"", &self.api_version, out);
+        field("\"time\":\"", &self.time, out);
+        out.push_str("\"fieldsType\":\"FieldsV1\",\"fieldsV1\":");
+        self.fields.write(out);
+        out.push(',');
+        field("\"subresource\":\"", &self.subresource, out);
+        out.pop();
+        out.push('}');
+    }
+}
+
+/// All entries of an object.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Entries<'a>(pub(super) Vec<Entry<'a>>);
+
+impl<'a> Entries<'a> {
+    /// Reads JSON. As in upstream, entries that cannot be read count as none.
+    pub(super) fn read(text: &'a str) -> Self {
+        if text.is_empty() {
+            return Self::default();
+        }
+        Self::checked(serde_json::from_str(text).unwrap_or_default())
+    }
+
+    /// The same from a tree.
+    pub(super) fn of(value: &'a Value) -> Self {
+        Self::checked(Vec::deserialize(value).unwrap_or_default())
+    }
+
+    fn checked(mut entries: Vec<Entry<'a>>) -> Self {
+        if entries.iter().any(|entry| entry.api_version.is_empty()) {
+            return Self::default();
+        }
+        for entry in &mut entries {
+            entry.fields.is_member = false;
+        }
+        // If an entry is there twice, the last one counts.
+        entries.reverse();
+        entries.sort_by(|one, other| one.identity().cmp(&other.identity()));
+        entries.dedup_by(|one, other| one.identity() == other.identity());
+        Self(entries)
+    }
+
+    /// Takes out the entry with the identity of another one.
+    pub(super) fn take(&mut self, like: &Entry<'_>) -> Option<Entry<'a>> {
+        let place = self
+            .0
+            .iter()
+            .position(|one| one.identity() == like.identity())?;
+        Some(self.0.remove(place))
+    }
+
+    /// Joins the oldest updates of each version, until there are few enough.
+    pub(super) fn cap(&mut self) {
+        self.0.retain(|entry| !entry.fields.is_empty());
+        let is_update = |entry: &Entry<'_>| entry.operation == Operation::Update;
+        let mut count = self.0.iter().filter(|entry| is_update(entry)).count();
+        if count <= MOST_UPDATES {
+            return;
+        }
+        let mut updates: Vec<_> = self.0.extract_if(.., |entry| is_update(entry)).collect();
+        let is_recent =
+            |entry: &Entry<'_>| entry.manager != "ancient-changes" || !entry.subresource.is_empty();
+        updates.sort_by(|one, other| {
+            (is_recent(one), &one.time, one.identity()).cmp(&(
+                is_recent(other),
+                &other.time,
+                other.identity(),
+            ))
+        });
+        let mut oldest: BTreeMap<Cow<'a, str>, Entry<'a>> = BTreeMap::new();
+        for mut entry in updates {
+            match oldest.get_mut(&entry.api_version) {
+                _ if count <= MOST_UPDATES => self.0.push(entry),
+                None => drop(oldest.insert(entry.api_version.clone(), entry)),
+                Some(ancient) => {
+                    ancient.manager = "ancient-changes".into();
+                    ancient.subresource = "".into();
+                    ancient.time = entry.time;
+                    ancient.fields.below.append(&mut entry.fields.below);
+                    count -= 1;
+                }
+            }
+        }
+        for mut entry in oldest.into_values() {
+            entry.fields.sort();
+            self.0.push(entry);
+        }
+    }
+
+    /// As JSON; empty if nobody owns anything.
+    pub(super) fn write(mut self) -> String {
+        fn order<'e>(entry: &'e Entry<'_>) -> (Operation, [&'e str; 4]) {
+            (
+                entry.operation,
+                [
+                    &entry.time,
+                    &entry.manager,
+                    &entry.api_version,
+                    &entry.subresource,
+                ],
+            )
+        }
+        self.0.retain(|entry| !entry.fields.is_empty());
+        self.0.sort_by(|one, other| order(one).cmp(&order(other)));
+        let mut out = String::with_capacity(self.0.len() * 512);
+        for entry in &self.0 {
+            out.push(if out.is_empty() { '[' } else { ',' });
+            entry.write(&mut out);
+        }
+        if !out.is_empty() {
+            out.push(']');
+        }
+        out
+    }
+}
+
+/// Whether two lists of owners differ at most in their times.
+#[must_use]
+pub fn are_same(one: &str, other: &str) -> bool {
+    let timeless = |text| {
+        let mut entries = Entries::read(text);
+        entries
+            .0
+            .iter_mut()
+            .for_each(|entry| entry.time = "".into());
+        entries
+    };
+    one == other || timeless(one) == timeless(other)
+}

@@ -1,0 +1,347 @@
+//! Every change of an object goes through one loop: read it, plan the change, and commit the plan if nothing that it was
+//! made from has changed.
+//!
+//! `edit` makes the new object, with `patch` and `scale`. `create`, `update` and `delete` complete and check it. `pods` has
+//! the subresources that act on pods.
+
+mod create;
+mod delete;
+mod edit;
+mod patch;
+mod pods;
+mod scale;
+mod update;
+
+use std::sync::Arc;
+
+use http::StatusCode;
+use machinery::kind::Kind;
+use machinery::owned;
+use machinery::status::Status;
+use serde_json::Value;
+
+pub(crate) use self::delete::Deletion;
+pub(crate) use self::edit::Edit;
+
+use self::edit::Sent;
+use self::patch::Patch;
+use super::objects::Change;
+use super::objects::stored::{self, Object, Stored};
+use super::reply::Reply;
+use super::request::Request;
+use super::request::negotiate::{self, Form};
+use super::{Api, meta, strategy};
+
+/// How often a change is tried again, because something that it was made from has changed.
+const AGAIN: usize = 32;
+
+/// Room in a transaction for what goes with the object.
+const AROUND: usize = 4096;
+
+/// What happens to the object.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Outcome {
+    Created,
+    Changed,
+    Same,
+    Gone,
+}
+
+/// A write that is ready to be committed.
+struct Plan {
+    key: String,
+    /// What is stored now.
+    current: Option<Stored>,
+    object: Object,
+    outcome: Outcome,
+    /// What else the transaction compares and writes.
+    change: Change,
+    warnings: Vec<String>,
+}
+
+/// The result of a write.
+pub(crate) struct Written {
+    pub(crate) object: Object,
+    outcome: Outcome,
+    /// The stored bytes, so that an answer need not encode the object again.
+    kept: Option<Stored>,
+    warnings: Vec<String>,
+}
+
+impl Plan {
+    fn done(self, kept: Option<Stored>) -> Written {
+        let kept = kept.or(self.current.filter(|_| self.outcome == Outcome::Same));
+        Written {
+            object: self.object,
+            outcome: self.outcome,
+            kept,
+            warnings: self.warnings,
+        }
+    }
+}
+
+impl Written {
+    pub(crate) fn is_gone(&self) -> bool {
+        self.outcome == Outcome::Gone
+    }
+
+    fn reply(self, request: &Request) -> Result<Reply, Status> {
+        let Request { kind, wish, .. } = request;
+        let code = if self.outcome == Outcome::Created {
+            StatusCode::CREATED
+        } else {
+            StatusCode::OK
+        };
+        let mut reply = match self.kept {
+            _ if request.target.subresource == "scale" => {
+                Reply::scale(&scale::scale_of(kind, &self.object.value), wish)
+            }
+            Some(kept) if wish.form == Form::Whole && kind.webhook().is_none() => {
+                let mut json = Vec::new();
+                kept.write_json(kind, &mut json)?;
+                Reply::json(code, json)
+            }
+            _ => Reply::object(code, kind, &self.object.whole(), wish),
+        };
+        reply.warnings = self.warnings;
+        Ok(reply)
+    }
+}
+
+impl Api {
+    /// Answers any request that changes objects.
+    pub(crate) async fn change(&self, request: &Request) -> Result<Reply, Status> {
+        let kind = &request.kind;
+        let mut warnings = Vec::new();
+        let edit = match (request.verb, request.target.subresource.as_str()) {
+            ("delete", _) => return self.delete(request, &Deletion::read(request)?).await,
+            ("deletecollection", _) => {
+                return self
+                    .delete_collection(request, &Deletion::read(request)?)
+                    .await;
+            }
+            // The older path of bindings, `POST ../bindings`, names no pod.
+            ("create", part)
+                if part == "binding" || kind.group.is_empty() && kind.kind == "Binding" =>
+            {
+                return self.bind(request).await;
+            }
+            ("create", "eviction") => return self.evict(request).await,
+            ("create", _) => creation(request, request.object(&mut warnings)?)?,
+            ("update", part) => {
+                let (sent_kind, mut object) = match part {
+                    "scale" => (Kind::scale(), request.other(scale::SCALE)?),
+                    _ => (&**kind, request.object(&mut warnings)?),
+                };
+                create::check_place(kind, &request.target.namespace, &mut object)?;
+                update::check_name(request, &object)?;
+                Edit::Replace(Sent::new(sent_kind, object)?)
+            }
+            _ => match negotiate::patch_type(&request.headers, kind)? {
+                Some(patch_type) => Edit::Patch(Patch::read(patch_type, &request.body)?),
+                None => Edit::Apply(patch::applied(request, &mut warnings)?),
+            },
+        };
+        let mut reply = self.write(request, &edit).await?.reply(request)?;
+        reply.warnings.splice(..0, warnings);
+        Ok(reply)
+    }
+
+    /// The server itself creates an object.
+    pub(crate) async fn create_own(
+        &self,
+        kind: &Arc<Kind>,
+        namespace: &str,
+        object: Value,
+    ) -> Result<Written, Status> {
+        let request = self.own("create", kind, namespace, "");
+        Box::pin(self.write(&request, &creation(&request, object)?)).await
+    }
+
+    /// The server itself deletes an object, or begins to.
+    pub(crate) async fn delete_own(
+        &self,
+        kind: &Arc<Kind>,
+        namespace: &str,
+        name: &str,
+        deletion: &Deletion,
+    ) -> Result<Written, Status> {
+        Box::pin(self.write(
+            &self.own("delete", kind, namespace, name),
+            &Edit::Delete(deletion),
+        ))
+        .await
+    }
+
+    /// Carries out an edit. The first try uses what this member knows, which may be old: if it writes, the transaction
+    /// finds that out. Any other result counts only once the member has caught up with the leader.
+    pub(crate) async fn write(
+        &self,
+        request: &Request,
+        edit: &Edit<'_>,
+    ) -> Result<Written, Status> {
+        let is_dry = match edit {
+            Edit::Delete(deletion) => deletion.is_dry,
+            _ => request.is_dry_run(),
+        };
+        for again in 0..AGAIN {
+            // The keeper hears of every change, and looks again then.
+            let is_certain = again > 0 || matches!(edit, Edit::Tend(_));
+            let mut unchanged = None;
+            match self.plan(request, edit, is_certain).await {
+                Ok(plan) if plan.outcome != Outcome::Same && !is_dry => {
+                    if let Some(written) = self.commit(request, edit, plan).await? {
+                        return Ok(written);
+                    }
+                }
+                planned if is_certain => return planned.map(|plan| plan.done(None)),
+                planned => unchanged = planned.ok().filter(|plan| plan.outcome == Outcome::Same),
+            }
+            self.registry.barrier().await?;
+            strategy::check_definition(self, &request.kind).await?;
+            let revision = |stored: &Stored| stored.revision;
+            if let Some(plan) = unchanged
+                && self.registry.look(&plan.key)?.as_ref().map(revision)
+                    == plan.current.as_ref().map(revision)
+            {
+                return Ok(plan.done(None));
+            }
+        }
+        Err(meta::too_busy(&request.kind, &request.target.name))
+    }
+
+    async fn plan(
+        &self,
+        request: &Request,
+        edit: &Edit<'_>,
+        is_certain: bool,
+    ) -> Result<Plan, Status> {
+        let (kind, key) = (&request.kind, request.key());
+        let current = match edit {
+            Edit::Create(_) => None,
+            _ => self.registry.look_as(kind, &key).await?,
+        };
+        let (mut change, mut warnings) = (Change::default(), Vec::new());
+        let Some(stored) = &current else {
+            let is_refused = matches!(edit, Edit::Replace(_)) && !kind.creates_on_update;
+            if is_refused || !request.target.subresource.is_empty() {
+                return Err(Status::not_found(request.about()));
+            }
+            let new = self
+                .edited(request, kind, edit, None, &mut warnings)
+                .await?;
+            return self.plan_create(request, new, is_certain && matches!(edit, Edit::Create(_)));
+        };
+        let (old, mut new);
+        if let Edit::Delete(deletion) = edit {
+            old = stored.to_delete(kind)?;
+            let Some(value) = self.after_delete(request, &old.value, deletion, &mut change)? else {
+                return Ok(Plan {
+                    key,
+                    current,
+                    object: old,
+                    outcome: Outcome::Gone,
+                    change,
+                    warnings,
+                });
+            };
+            new = Object {
+                value,
+                owners: old.owners.clone(),
+            };
+        } else {
+            old = stored.apart(kind)?;
+            new = match request.target.subresource.as_str() {
+                "scale" => Box::pin(self.rescaled(request, edit, &old, &mut warnings)).await?,
+                _ => {
+                    self.edited(request, kind, edit, Some(&old), &mut warnings)
+                        .await?
+                }
+            };
+        }
+        let is_of_client = !matches!(edit, Edit::Delete(_) | Edit::Tend(_));
+        if is_of_client {
+            warnings.extend(update::settle(request, &old.value, &mut new.value)?);
+        }
+        let is_same = new.value == old.value && owned::are_same(&new.owners, &old.owners);
+        let outcome = if is_same && !(is_of_client && self.registry.is_outdated(kind, &key)?) {
+            new = old;
+            Outcome::Same
+        } else if meta::is_being_deleted(&new.value) && !strategy::is_held(kind, &new.value) {
+            Outcome::Gone
+        } else {
+            strategy::updating(self, request, &old.value, &mut new.value, &mut change)?;
+            Outcome::Changed
+        };
+        Ok(Plan {
+            key,
+            current,
+            object: new,
+            outcome,
+            change,
+            warnings,
+        })
+    }
+
+    /// Commits a plan in one transaction. `None` if something that it was made from has changed.
+    async fn commit(
+        &self,
+        request: &Request,
+        edit: &Edit<'_>,
+        mut plan: Plan,
+    ) -> Result<Option<Written>, Status> {
+        let (kind, object) = (&request.kind, &mut plan.object);
+        let (revision, mut lease) = plan
+            .current
+            .as_ref()
+            .map_or((0, 0), |current| (current.revision, current.lease));
+        let mut change = std::mem::take(&mut plan.change);
+        change.only_at(&plan.key, revision);
+        let mut kept = None;
+        if plan.outcome == Outcome::Gone {
+            // What is freed is what the stored object has, whatever its last update says.
+            if let Some(current) = &plan.current {
+                strategy::deleting(kind, current, &mut change)?;
+            }
+            change.delete(&plan.key);
+        } else {
+            strategy::require_definition(self, kind, &mut change);
+            if plan.outcome == Outcome::Created {
+                strategy::explaining(self, kind, &object.value, &mut change).await?;
+            }
+            if kind.ttl > 0 {
+                lease = self.registry.lease(kind.ttl).await?;
+            }
+            let mut bytes = self.registry.keep(kind, object).await?;
+            // An object that is too large with its owners is stored without them. An apply needs them.
+            if bytes.len() + AROUND > self.registry.most_bytes && !matches!(edit, Edit::Apply(_)) {
+                object.owners.clear();
+                bytes = self.registry.keep(kind, object).await?;
+            }
+            change.put(&plan.key, bytes.clone(), lease);
+            kept = Some(bytes);
+        }
+        let Some(revision) = self.registry.commit(change).await? else {
+            return Ok(None);
+        };
+        stored::set_revision(&mut object.value, revision);
+        Ok(Some(plan.done(kept.map(|bytes| Stored {
+            bytes,
+            revision,
+            lease,
+        }))))
+    }
+}
+
+/// The edit that creates an object.
+fn creation(request: &Request, mut object: Value) -> Result<Edit<'static>, Status> {
+    create::check_place(&request.kind, &request.target.namespace, &mut object)?;
+    // Upstream's storage checks this, and a dry run does not reach it.
+    if !request.is_dry_run() && !meta::text(&object, "resourceVersion").is_empty() {
+        return Err(Status::bad_request(
+            "resourceVersion should not be set on objects to be created",
+        ));
+    }
+    create::wipe(&mut object);
+    Sent::new(&request.kind, object).map(Edit::Create)
+}
