@@ -39,7 +39,16 @@ const PAUSED_LEADER: Catcher = (
 
 const UPGRADE: Catcher = ("holdfast-server", "cluster", "upgrade::members_go_back");
 
-const OLD_FOLDERS: Catcher = ("holdfast-jepsen", "simulation", "old_folders::");
+const OLD_FOLDERS: Catcher = (
+    "holdfast-jepsen",
+    "simulation",
+    "old_folders::a_replaced_folder_loses_no_write",
+);
+const RETURN: Catcher = (
+    "holdfast-jepsen",
+    "simulation",
+    "old_folders::a_returning_leader",
+);
 
 const ALARMS: Catcher = ("holdfast-store", "state", "alarms::");
 
@@ -76,7 +85,8 @@ fn catcher(mutant: Mutant) -> Catcher {
         | Mutant::ProgressAhead
         | Mutant::RevisionSkipped
         | Mutant::RevisionSplit => WATCH,
-        Mutant::LossUnnoticed | Mutant::PastReplaced => OLD_FOLDERS,
+        Mutant::LossUnnoticed => OLD_FOLDERS,
+        Mutant::PastReplaced => RETURN,
         Mutant::SnapshotWithoutTail => ETCD_FILES,
         Mutant::HalfSnapshot => TRANSFER,
         Mutant::AnswerBeforeCommit

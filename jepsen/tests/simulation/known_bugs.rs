@@ -539,7 +539,7 @@ fn readindex_unique_per_attempt() {
     let mut pauses = 0;
     let mut terms = 0;
     // One of the first two seeds catches the mutant `read-index-reused`.
-    for seed in 0..8 {
+    for seed in 0..3 {
         let plan = many_nodes::Plan {
             seed,
             is_told: false,
@@ -550,5 +550,5 @@ fn readindex_unique_per_attempt() {
         pauses += report.coverage.pauses;
         terms += report.coverage.terms;
     }
-    assert!(pauses > 0 && terms > 8, "{pauses} pauses, {terms} terms");
+    assert!(pauses > 0 && terms > 3, "{pauses} pauses, {terms} terms");
 }

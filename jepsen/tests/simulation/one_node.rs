@@ -47,6 +47,9 @@ fn nothing_promised_is_broken_in_a_thousand_crashes() {
                             total.2 += report.trace.steps;
                         }
                         Err(violation) => {
+                            if from_env("KEEP_GOING").is_none() {
+                                next.store(seeds.end, Ordering::Relaxed);
+                            }
                             failures
                                 .lock()
                                 .expect("no run panics under the lock")

@@ -471,7 +471,7 @@ mod tests {
             ..Custom::default()
         }));
         assert!(kind.webhook().is_some());
-        let other = in_place(&Arc::new(kind.clone()));
+        let other = in_place(&Arc::new(kind));
         assert!(other.webhook().is_none() && other.stored_as.is_none());
     }
 }
