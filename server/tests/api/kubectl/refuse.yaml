@@ -290,7 +290,8 @@
   - run: patch configmap one -p '{"metadata":{"creationTimestamp":"2020-01-01T00:00:00Z"}}'
     out: configmap/one patched (no change)
   - run: patch configmap one -p '{"metadata":{"deletionTimestamp":"2020-01-01T00:00:00Z"}}'
-    out: configmap/one patched (no change)
+    exit: 1
+    err: 'The ConfigMap "one" is invalid: metadata.deletionTimestamp: Invalid value: "2020-01-01T00:00:00Z": field is immutable'
   - run: get configmap one -o jsonpath='{.metadata.deletionTimestamp}'
     out: ''
 
