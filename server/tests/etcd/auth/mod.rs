@@ -278,10 +278,18 @@ fn nobody_logs_in_with_an_empty_password() {
 async fn a_flood_of_logins_holds_up_no_other_request() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
-    // One login takes about a second.
+    // One login takes about a second, and ten times as long beside other tests: its thread has a low priority.
     let node = Node::start_with(&data, &["--bcrypt-cost=14"]);
     enable(&node.endpoint);
-    let open = connect(&node).await;
+    let options = Options {
+        request_timeout: Duration::from_secs(60),
+        ..Options::default()
+    };
+    let open = options
+        .clone()
+        .connect(node.endpoint.clone())
+        .await
+        .unwrap();
     let boss = open.log_in("root", PASSWORD).await.unwrap();
     // Each of these comes again after its answer. Of one connection, 100 may wait; the others are refused.
     let logins: Vec<_> = (0..150)
@@ -315,10 +323,6 @@ async fn a_flood_of_logins_holds_up_no_other_request() {
     let took = began.elapsed();
     assert!(took < Duration::from_secs(20), "100 puts took {took:?}");
     // A right login of another connection gets its turn. With two processors, it would wait minutes for all the others.
-    let options = Options {
-        request_timeout: Duration::from_secs(60),
-        ..Options::default()
-    };
     let other = options.connect(node.endpoint.clone()).await.unwrap();
     other.log_in("root", PASSWORD).await.unwrap();
     let waiting = logins.iter().filter(|login| !login.is_finished()).count();
