@@ -5,7 +5,7 @@
 #   make dist           a binary to copy to servers
 #   make control-plane  the real kube-apiserver, controller manager and scheduler on three members
 #   make bench          side by side with etcd; also bench-api, bench-tls, bench-rights, bench-kubernetes, bench-control-plane,
-#                       bench-objects, bench-harness, failover, catchup, fanout, scale
+#                       bench-objects, bench-access, bench-harness, failover, catchup, fanout, scale
 #   make compare-api    the same requests to the resource API and to the real kube-apiserver
 #   make jepsen         clusters under faults; also faults, mutants, explore (an hour with new seeds)
 #   make audit          known faults of what we depend on; also setup, build, lint
@@ -278,6 +278,11 @@ bench-api: setup
 bench-objects: setup etcd kubernetes
 	cargo build --profile dist --locked -p holdfast-server -p holdfast-benches
 	target/dist/holdfast-bench objects --rounds $(ROUNDS) $(FLAGS) --json target/objects.json --markdown target/objects.md
+
+# What roles and tokens add to a request, and what one user's flood does to another.
+bench-access: setup etcd kubernetes
+	cargo build --profile dist --locked -p holdfast-server -p holdfast-benches
+	target/dist/holdfast-bench access $(FLAGS) --json target/access.json --markdown target/access.md
 
 # What TLS adds to the CPU of an operation, and what many handshakes do to others, beside etcd: half an hour.
 bench-tls: setup etcd

@@ -58,6 +58,6 @@ trap 'finish $?' EXIT
 while [ "$(date +%s)" -lt "$end" ]; do
   seed=$(date +%s)
   try "$seed-tests" env EXPLORE=1 cargo test --workspace --locked --no-fail-fast
-  try "$seed-kubernetes" cargo test --workspace --locked --test cluster -- --ignored kubernetes::
+  try "$seed-kubernetes" cargo test --workspace --locked --test cluster --test api -- --ignored kubernetes:: control_plane::
   try "$seed-faults" make --no-print-directory faults FAULT_MINUTES=10 FAULT_SEED="$seed"
 done

@@ -55,6 +55,7 @@ static GROUPS: [(&str, &[Command]); 4] = [
             rights::COMMAND,
             control_plane::COMMAND,
             control_plane::objects::COMMAND,
+            control_plane::access::COMMAND,
             harness::COMMAND,
         ],
     ),

@@ -3,6 +3,7 @@
 //! A flag that is not built yet is refused when ignoring it would be dangerous, and accepted with a warning otherwise, so
 //! that the command lines and unit files people have for etcd start a node.
 
+mod api;
 mod dev;
 mod flags;
 mod help;
@@ -19,7 +20,7 @@ use std::{ffi::OsString, path::PathBuf, time::Duration};
 
 use crate::auto_compact::Retention;
 use crate::tls::Settings;
-use crate::{logging, sweep, watch};
+use crate::{logging, resource, sweep, watch};
 
 pub(crate) use self::value::duration;
 pub use self::{
@@ -124,7 +125,11 @@ pub struct Config {
     pub listen_api_urls: Vec<ListenUrl>,
     /// The certificates of the resource API.
     pub api_cert_dir: PathBuf,
-    /// Whether etcd's clients may not write what the resource API keeps.
+    /// Its users and their rights.
+    pub access: resource::access::Settings,
+    /// The addresses of its services.
+    pub services: resource::Network,
+    /// Whether etcd's clients may not write what the resource API keeps, and strangers may not read it.
     pub guards_registry: bool,
     /// Where other members connect.
     pub listen_peer_urls: Vec<ListenUrl>,
@@ -549,6 +554,8 @@ impl Config {
             peer_tls,
             checks_peer_names: !values.boolean("peer-skip-client-san-verification"),
             api_cert_dir,
+            access: api::access(values)?,
+            services: api::services(values)?,
             guards_registry: values.boolean("guard-registry"),
             data_dir,
             is_in_memory: false,

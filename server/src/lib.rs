@@ -22,6 +22,7 @@ pub mod exec;
 mod fuzz;
 pub mod http;
 pub mod identity;
+mod jwt;
 pub(crate) mod lessor;
 pub mod limits;
 pub mod listen;

@@ -21,7 +21,7 @@ use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -29,6 +29,7 @@ use http::{Request, Response, StatusCode};
 use hyper::rt::Executor;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use machinery::access::{CREDENTIAL, User};
 use parking_lot::Mutex;
 use tokio::io::AsyncBufReadExt as _;
 use tokio::runtime::Handle;
@@ -44,7 +45,7 @@ use self::places::{Answer, Busy, Place, Places, Usage};
 use self::socket::{Listening, Moving, Raw};
 use crate::etcd::Body;
 use crate::login::LastLogin;
-use crate::tls::Tls;
+use crate::tls::{Holder, Shown, Tls};
 
 /// What every HTTP/2 connection begins with.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -123,13 +124,56 @@ pub struct Peer {
     pub address: SocketAddr,
     /// Whether the connection uses TLS.
     pub is_secure: bool,
-    /// The client's certificate, in DER, if it was asked for one. It was checked.
-    pub certificate: Option<Bytes>,
+    /// The client's certificate, if it was asked for one.
+    pub shown: Option<Shown>,
+    /// See [`Peer::holder`]. It is read once for each connection.
+    pub holder: OnceLock<Option<(Arc<User>, i64)>>,
     /// The user whom the certificate names, if the port takes users from certificates (`--client-cert-auth`). Calls of
     /// the JSON gateway have none, as in etcd.
     pub user: Option<Arc<str>>,
     /// Who it was when it last showed a token.
     pub last_login: LastLogin,
+}
+
+impl Peer {
+    /// The client's certificate in DER, if a trusted authority has signed it.
+    pub fn certificate(&self) -> Option<&Bytes> {
+        let shown = self.shown.as_ref().filter(|shown| shown.is_trusted);
+        shown.map(|shown| &shown.certificate)
+    }
+
+    /// Whom the client's certificate names, as Kubernetes reads it, and when it expires. It need not be trusted.
+    pub fn holder(&self) -> Option<&(Arc<User>, i64)> {
+        let read = || {
+            let certificate = &self.shown.as_ref()?.certificate;
+            let Holder {
+                name,
+                organizations: groups,
+                uid,
+                expires,
+            } = Holder::of(certificate)?;
+            let hash = ring::digest::digest(&ring::digest::SHA256, certificate);
+            let hash: String = hash
+                .as_ref()
+                .iter()
+                .map(|byte| format!("{byte:02x}"))
+                .collect();
+            let extra = [(CREDENTIAL.to_owned(), vec![format!("X509SHA256={hash}")])].into();
+            Some((
+                Arc::new(
+                    User {
+                        name,
+                        uid,
+                        groups,
+                        extra,
+                    }
+                    .grouped(),
+                ),
+                expires,
+            ))
+        };
+        self.holder.get_or_init(read).as_ref()
+    }
 }
 
 /// What HTTP runs on.
@@ -180,7 +224,8 @@ async fn welcome(
                 peer: Peer {
                     address,
                     is_secure: true,
-                    certificate: secured.certificate,
+                    shown: secured.shown,
+                    holder: OnceLock::new(),
                     user: secured.user,
                     last_login: LastLogin::default(),
                 },
@@ -203,7 +248,8 @@ async fn welcome(
         peer: Peer {
             address,
             is_secure: false,
-            certificate: None,
+            shown: None,
+            holder: OnceLock::new(),
             user: None,
             last_login: LastLogin::default(),
         },

@@ -28,7 +28,10 @@ use tracing_subscriber::{
     layer::{Context, SubscriberExt as _},
 };
 
-use self::queue::Queue;
+pub(crate) use self::queue::Queue;
+
+/// How many bytes of lines may wait for an output.
+const ROOM: usize = 1 << 20;
 
 /// How long the end of the process may wait for an output that stalls.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -179,7 +182,8 @@ impl Lines {
         format: Format,
         outputs: Vec<Box<dyn Write + Send>>,
     ) -> io::Result<Self> {
-        let start = |output| Queue::start(output, move |lost| gap(format, lost));
+        let start =
+            |output| Queue::start("process-log", ROOM, output, move |lost| gap(format, lost));
         Ok(Self {
             level,
             format,

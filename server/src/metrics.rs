@@ -9,6 +9,7 @@ mod timed;
 
 use std::time::Duration;
 
+use machinery::access::Action;
 use parking_lot::Mutex;
 use prometheus::core::Collector;
 use prometheus::{
@@ -35,6 +36,8 @@ pub struct Metrics {
     grpc: Vec<GrpcMethod>,
     process: process::Process,
     refresh: Mutex<Option<Box<Refresh>>>,
+    api_requests: IntCounterVec,
+    api_durations: HistogramVec,
 
     /// How long the log's syncs take.
     pub wal_fsync: Histogram,
@@ -190,6 +193,17 @@ impl Metrics {
             grpc: grpc::methods(&new, has_extensive),
             process: process::Process::new(&new),
             refresh: Mutex::default(),
+            api_requests: new.counters(
+                "apiserver_request_total",
+                "Requests of the resource API, by what they ask for and by the code of the answer.",
+                &["verb", "group", "resource", "subresource", "code"],
+            ),
+            api_durations: new.histograms(
+                "apiserver_request_duration_seconds",
+                "How long requests of the resource API take until their answer begins.",
+                &["verb", "group", "resource", "subresource"],
+                vec![0.001, 0.005, 0.025, 0.1, 0.2, 0.4, 1.0, 2.0, 5.0, 15.0, 30.0],
+            ),
             wal_fsync: new.histogram(
                 "etcd_disk_wal_fsync_duration_seconds",
                 "The latency distributions of fsync called by WAL.",
@@ -452,6 +466,31 @@ impl Metrics {
     /// Drops that function and everything that it holds.
     pub fn refresh_no_more(&self) {
         *self.refresh.lock() = None;
+    }
+
+    /// Counts a request of the resource API. The verbs are written as kube-apiserver's dashboards expect them.
+    pub(crate) fn api_request(&self, action: &Action<'_>, code: &str, took: Duration) {
+        let verb = match action.verb {
+            "get" => "GET",
+            "list" => "LIST",
+            "watch" => "WATCH",
+            "create" => "POST",
+            "update" => "PUT",
+            "patch" => "PATCH",
+            "delete" | "deletecollection" => "DELETE",
+            _ => "",
+        };
+        let labels = [
+            verb,
+            action.group,
+            action.resource,
+            action.subresource,
+            code,
+        ];
+        self.api_requests.with_label_values(&labels).inc();
+        self.api_durations
+            .with_label_values(&labels[..4])
+            .observe(took.as_secs_f64());
     }
 
     /// Everything, in Prometheus' text format.

@@ -29,6 +29,8 @@ use crate::watch::Hub;
 pub struct Call {
     /// In whose name.
     pub caller: Caller,
+    /// For a call of the node itself: the user for whom it writes. The history of the keys tells this name.
+    pub author: String,
     /// How long the caller waits at most.
     pub timeout: Duration,
     /// Where the time went, filled in as the call goes on.
@@ -65,6 +67,7 @@ impl Call {
     pub fn of(caller: Caller, timeout: Duration) -> Self {
         Self {
             caller,
+            author: String::new(),
             timeout,
             timings: Timings::default(),
         }
@@ -378,7 +381,7 @@ impl Node {
         let core = &self.inner.core;
         level::check(core, &mut op)?;
         let (user, auth_revision) = match sender {
-            Known::Node => ("", 0),
+            Known::Node => (call.author.as_str(), 0),
             Known::Client { user, revision } => (user, revision),
         };
         let command = Command {

@@ -139,7 +139,7 @@ pub struct Running {
     closed: Closed,
     disk: disk_space::Monitor,
     scrub: Option<scrub::Closer>,
-    is_furnished: tokio::sync::watch::Receiver<bool>,
+    api: Arc<Api>,
     /// Its folder is locked until the end.
     _home: Home,
 }
@@ -158,7 +158,7 @@ impl Running {
     /// Returns once the resource API has the objects that every cluster has, such as the namespace `default`. The leader
     /// makes them, so do not wait for this on other members.
     pub async fn furnished(&self) {
-        let mut is_furnished = self.is_furnished.clone();
+        let mut is_furnished = self.api.furnished();
         // An error means that the API has ended.
         let _ = is_furnished.wait_for(|is_there| *is_there).await;
     }
@@ -200,6 +200,8 @@ impl Running {
         }
         self.node.shutdown().await;
         self.shards.stop();
+        self.api.finish();
+        drop(self.api);
         // The metrics hold the node, and the node holds the metrics: break the cycle.
         self.metrics.refresh_no_more();
         drop(self.node);
@@ -221,6 +223,8 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
     let began = Instant::now();
     let files = limits::open_files()?;
     let tokens = Tokens::new(&config.auth_token).map_err(ConfigError::Invalid)?;
+    let api_access =
+        resource::access::Access::open(config.access.clone()).map_err(ConfigError::Invalid)?;
     // Bind first: a start that cannot serve leaves no trace. Clients that connect now wait until the node is ready.
     let sockets = [
         bind(&config.listen_client_urls)?,
@@ -256,8 +260,15 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
     });
     let member_id = home.identity.member_id;
 
-    let [clients, http, monitoring, api_sockets] = sockets;
-    let api_tls = certificates::of_api(&config, &api_sockets)?;
+    let [mut clients, http, monitoring, api_sockets] = sockets;
+    let (api_tls, authorities) = certificates::of_api(&config, &api_sockets)?;
+    // Strangers cannot read the API's keys on the client port. If that has no certificates, the API's let administrators in.
+    let borrowed_tls = api_tls
+        .clone()
+        .filter(|_| config.guards_registry && client_tls.is_none());
+    if borrowed_tls.is_some() {
+        clients.iter_mut().for_each(|socket| socket.admit(true));
+    }
     let apis = api_sockets.iter().map(Socket::bound);
     let api_port = apis
         .max_by_key(|bound| bound.speech.tls)
@@ -316,7 +327,7 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
     let endpoints = Arc::new(Endpoints::new(node.clone(), config.request_timeout));
     let access = Access::new(&config.cors, &config.host_whitelist);
     let web = Web::new(endpoints.clone(), access, config.has_gateway);
-    let options = service_options(&config, member_id);
+    let options = service_options(&config, member_id, borrowed_tls.is_some());
     let own = options.member.clone();
     let login = Login::start(tokens, config.bcrypt_cost)?;
     node.sessions().begin(config.auth_token_ttl);
@@ -334,16 +345,20 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
     let api = Arc::new(Api::new(
         node.clone(),
         certificates::to_client_ports(&config)?,
+        api_access,
         resource::Options {
             request_timeout: config.request_timeout,
             max_request_bytes: config.max_request_bytes,
             port: api_port,
+            slow_request: config.slow_request,
+            services: config.services,
+            authorities,
         },
     ));
     if !config.listen_api_urls.is_empty() {
+        certificates::tell_of_doors(&config);
         shards.handles()[0].spawn(resource::look_after(api.clone()));
     }
-    let is_furnished = api.furnished();
     let http_only = Arc::new(HttpOnly(service.clone()));
     let monitor = Arc::new(Monitoring(endpoints));
     let serve = Serving {
@@ -352,10 +367,10 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
     };
     // In the order of their numbers.
     let listeners = vec![
-        serve.start(clients, client_tls.clone(), service)?,
+        serve.start(clients, client_tls.clone().or(borrowed_tls), service)?,
         serve.start(http, client_tls.clone(), http_only)?,
         serve.start(monitoring, client_tls, monitor)?,
-        serve.start(api_sockets, api_tls, Arc::new(Door(api)))?,
+        serve.start(api_sockets, api_tls, Arc::new(Door(api.clone())))?,
     ];
     Ok(Running {
         node,
@@ -366,7 +381,7 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
         closed,
         disk,
         scrub,
-        is_furnished,
+        api,
         _home: home,
     })
 }
@@ -614,7 +629,7 @@ fn min_lease_ttl(election_timeout: Duration) -> i64 {
     i64::try_from(millis.div_ceil(1000)).unwrap_or(i64::MAX)
 }
 
-fn service_options(config: &Config, member_id: u64) -> etcd::Options {
+fn service_options(config: &Config, member_id: u64, borrows_tls: bool) -> etcd::Options {
     etcd::Options {
         max_request_bytes: config.max_request_bytes,
         max_txn_ops: config.max_txn_ops,
@@ -636,6 +651,7 @@ fn service_options(config: &Config, member_id: u64) -> etcd::Options {
         is_reconfig_strict: config.is_reconfig_strict,
         max_learners: config.max_learners,
         min_lease_ttl: min_lease_ttl(config.election_timeout),
+        borrows_tls,
         guards_objects: config.guards_registry && !config.listen_api_urls.is_empty(),
     }
 }

@@ -35,10 +35,11 @@ use crate::shard::Shards;
 
 use self::load::Loaded;
 
+pub(crate) use self::load::public_parts;
 pub use self::made::Making;
 pub(crate) use self::made::write;
 pub use self::protocol::Protocol;
-pub use self::verify::{Allowed, is_for};
+pub use self::verify::{Allowed, Holder, is_for};
 
 /// A certificate and its key: the names of PEM files.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,7 +56,7 @@ pub enum Clients {
     /// They are not asked for one.
     #[default]
     Unasked,
-    /// They may, and it is checked.
+    /// They may. The handshake takes any certificate, and [`Shown`] tells who has signed it.
     Asked,
     /// They must.
     Required,
@@ -74,6 +75,12 @@ pub struct Settings {
     pub authorities: Option<PathBuf>,
     /// These authorities as PEM, if they are not in a file.
     pub bundle: Option<Bytes>,
+    /// More authorities, beside those.
+    pub more_authorities: Option<PathBuf>,
+    /// The authorities of proxies, which speak for other users. Only where clients are asked for a certificate.
+    pub proxy_authorities: Option<PathBuf>,
+    /// What is shown to servers, as PEM with certificate and key, if it is not in files.
+    pub client_pem: Option<Bytes>,
     /// Whether clients show a certificate.
     pub clients: Clients,
     /// Whether the common name of a client's certificate is the name of a user.
@@ -98,14 +105,25 @@ pub struct Tls {
     loaded: ArcSwap<Loaded>,
 }
 
+/// A certificate that a client has shown. The client has its key.
+#[derive(Clone, Debug)]
+pub struct Shown {
+    /// In DER.
+    pub certificate: Bytes,
+    /// Whether it was valid at the handshake, and comes from a trusted authority.
+    pub is_trusted: bool,
+    /// The same with the authorities of proxies.
+    pub is_of_proxy: bool,
+}
+
 /// A connection of a client after its handshake.
 pub struct Secured<S> {
     /// What HTTP runs on.
     pub stream: Box<server::TlsStream<S>>,
     /// Whether both sides agreed on HTTP/2.
     pub is_http2: bool,
-    /// The client's certificate, in DER, if it has one. It was checked.
-    pub certificate: Option<Bytes>,
+    /// The client's certificate, if it has one.
+    pub shown: Option<Shown>,
     /// The user that this certificate names, if the settings say that it names one.
     pub user: Option<Arc<str>>,
 }
@@ -201,20 +219,26 @@ impl Tls {
     {
         let tls = self.clone();
         self.aside(async move {
-            let config = tls.current().server.clone();
+            let loaded = tls.current();
+            let config = loaded.server.clone();
             let config =
                 config.ok_or_else(|| io::Error::other("there is no certificate to show"))?;
             let stream = Box::new(TlsAcceptor::from(config).accept(stream).await?);
             let (_, session) = stream.get_ref();
             let is_http2 = matches!(session.alpn_protocol(), Some(b"h2"));
-            let certificate = session.peer_certificates().and_then(|chain| chain.first());
-            let certificate = certificate.map(|one| Bytes::copy_from_slice(one));
-            let named = certificate.as_deref().filter(|_| tls.settings.names_users);
+            let chain = session.peer_certificates().and_then(<[_]>::split_first);
+            let shown = chain.zip(loaded.clients.as_ref());
+            let shown = shown.map(|((own, issuers), clients)| clients.judge(own, issuers));
+            let named = shown
+                .as_ref()
+                .filter(|shown| shown.is_trusted && tls.settings.names_users);
             Ok(Secured {
-                user: named.and_then(verify::common_name).map(Arc::from),
+                user: named
+                    .and_then(|shown| verify::common_name(&shown.certificate))
+                    .map(Arc::from),
                 stream,
                 is_http2,
-                certificate,
+                shown,
             })
         })
         .await

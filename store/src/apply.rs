@@ -262,6 +262,7 @@ impl Machine {
             lease_changes: Vec::new(),
             level: self.level,
             time_ms: 0,
+            author: String::new(),
             changes: Vec::new(),
             formers: None,
             room: Room::new(true),
@@ -591,6 +592,9 @@ fn apply_commands(
     for command in &envelope.commands {
         let origin = (command.member, command.boot);
         writer.room = Room::new(answers_to.is_none_or(|here| here == origin));
+        if writer.level >= level::AUTHORS {
+            writer.author.clone_from(&command.user);
+        }
         let op = command.op.as_ref();
         let op = op.expect("unknown commands were rejected before");
         let outcome = apply_command(writer, id.term, caller_of(command), op)?;

@@ -63,6 +63,8 @@ pub struct Version {
     pub is_delete: bool,
     /// When it was written, by the clock of the leader of that time, in milliseconds since 1970; 0 if it is not known.
     pub time_ms: u64,
+    /// The user who wrote it; empty if that is not known.
+    pub author: String,
 }
 
 /// How many revisions one call looks at for each that it may return, so that a call stays short.
@@ -266,11 +268,12 @@ pub(crate) fn versions(
             if is_delete && found.mod_revision < compacted {
                 return Ok(Step::Stop);
             }
-            let time_ms = layout::kv_time(value)?;
+            let stamp = layout::kv_stamp(value)?;
             let goes_on = visit(Version {
                 record,
                 is_delete,
-                time_ms,
+                time_ms: stamp.time_ms,
+                author: stamp.author.to_owned(),
             });
             Ok(if goes_on && found.mod_revision > compacted {
                 Step::Next

@@ -2,7 +2,7 @@
 //!
 //! | family | key | value |
 //! | --- | --- | --- |
-//! | `kv` | escaped user key, `!mod_revision` (8 bytes BE) | op (1 byte), time (varint) if op says so, sub-revision (varint), record |
+//! | `kv` | escaped user key, `!mod_revision` (8 bytes BE) | op (1 byte), time (varint) and author (varint length, name) if op says so, sub-revision (varint), record |
 //! | `kv`, superseded | a key as above, sub-revision (4 bytes BE) | as above |
 //! | `tip` | user key | varints: mod, create, version, lease, value length |
 //! | `log` | revision (8 bytes BE), sub-revision (4 bytes BE) | op (1 byte), user key |
@@ -29,8 +29,9 @@ mod tip;
 pub(crate) mod varint;
 
 pub use self::kv::{
-    KvKey, kv_op, kv_parts, kv_time, kv_value, put_kv_after, put_kv_bound, put_kv_key,
-    put_kv_prefix, put_kv_value, put_superseded_kv_key, put_timed_kv_value, split_kv_key, unescape,
+    KvKey, Stamp, kv_op, kv_parts, kv_stamp, kv_value, put_kv_after, put_kv_bound, put_kv_key,
+    put_kv_prefix, put_kv_value, put_stamped_kv_value, put_superseded_kv_key, split_kv_key,
+    unescape,
 };
 pub use self::log::{log_bound, log_key, log_value, put_log_key, put_log_value};
 pub use self::meta::{

@@ -18,8 +18,11 @@ pub const TIMES: u32 = 5;
 /// From this level on, there are commands about users and roles.
 pub const USERS: u32 = 6;
 
+/// From this level on, versions of keys carry the name of the user who made the change.
+pub const AUTHORS: u32 = 7;
+
 /// The newest level of this version. It rises with each addition to the log or the database.
-pub const FEATURE_LEVEL: u32 = USERS;
+pub const FEATURE_LEVEL: u32 = AUTHORS;
 
 /// That of the next version, as tests have it: it knows one more command, [`Op::NextPut`].
 pub const NEXT: u32 = FEATURE_LEVEL + 1;

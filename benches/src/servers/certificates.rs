@@ -16,6 +16,7 @@ use rcgen::{
 use serde_json::json;
 use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::pki_types::PrivateKeyDer;
 use tokio_rustls::rustls::version::TLS13;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
@@ -36,6 +37,8 @@ pub(crate) struct Certificates {
     pub(crate) folder: PathBuf,
     /// What clients accept and show.
     client: &'static Arc<ClientConfig>,
+    /// The same for a user of a Kubernetes API who has only the rights of its roles, and for a client without a certificate.
+    others: [&'static Arc<ClientConfig>; 2],
 }
 
 impl Certificates {
@@ -65,15 +68,41 @@ impl Certificates {
         provider.cipher_suites = vec![ring::cipher_suite::TLS13_AES_128_GCM_SHA256];
         let mut authorities = RootCertStore::empty();
         authorities.add(authority.der().clone())?;
-        let mut client = ClientConfig::builder_with_provider(Arc::new(provider))
+        let builder = ClientConfig::builder_with_provider(Arc::new(provider))
             .with_protocol_versions(&[&TLS13])?
-            .with_root_certificates(authorities)
-            .with_client_auth_cert(vec![certificate.der().clone()], key.into())?;
-        client.alpn_protocols = vec![b"h2".to_vec()];
-        client.resumption = Resumption::disabled();
+            .with_root_certificates(authorities);
+        let finish = |mut client: ClientConfig| {
+            client.alpn_protocols = vec![b"h2".to_vec()];
+            client.resumption = Resumption::disabled();
+            &*Box::leak(Box::new(Arc::new(client)))
+        };
+        params
+            .distinguished_name
+            .push(DnType::CommonName, Self::USER);
+        params
+            .distinguished_name
+            .push(DnType::OrganizationName, "users");
+        let of_user = vec![params.signed_by(&key, &*authority)?.der().clone()];
+        let key = PrivateKeyDer::from(key);
+        let user = builder
+            .clone()
+            .with_client_auth_cert(of_user, key.clone_key())?;
+        let others = [finish(user), finish(builder.clone().with_no_client_auth())];
         Ok(Certificates {
             folder: folder.to_owned(),
-            client: Box::leak(Box::new(Arc::new(client))),
+            client: finish(builder.with_client_auth_cert(vec![certificate.der().clone()], key)?),
+            others,
+        })
+    }
+
+    /// The name in the second certificate.
+    pub(crate) const USER: &str = "ann";
+
+    /// The same port for that user, and for a client without a certificate.
+    pub(crate) fn others(&self, endpoint: Endpoint) -> [Endpoint; 2] {
+        self.others.map(|tls| Endpoint {
+            tls: Some(tls),
+            ..endpoint
         })
     }
 

@@ -100,7 +100,7 @@
 
 - {group: coordination.k8s.io, kind: Lease, plural: leases, createsOnUpdate: true, needsVersion: true}
 
-- {group: node.k8s.io, kind: RuntimeClass, plural: runtimeclasses, namespaced: false, needsVersion: true}
+- {group: node.k8s.io, kind: RuntimeClass, plural: runtimeclasses, namespaced: false, needsVersion: true, createsOnUpdate: true}
 
 - {group: discovery.k8s.io, kind: EndpointSlice, plural: endpointslices, countsGenerations: true}
 

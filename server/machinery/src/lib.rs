@@ -4,6 +4,7 @@
 //! files in `data/`. The command `import` makes some of them from files that upstream publishes. Nothing here knows
 //! HTTP or the store.
 
+pub mod access;
 pub mod admission;
 mod amounts;
 pub mod cel;

@@ -333,7 +333,11 @@ impl Status {
     /// The request is not allowed.
     #[must_use]
     pub fn forbidden(about: About, why: &str) -> Self {
-        let message = format!("{} {:?} is forbidden: {why}", about.qualified(), about.name);
+        let message = match (about.qualified().as_str(), about.name.as_str()) {
+            ("", _) => format!("forbidden: {why}"),
+            (resource, "") => format!("{resource} is forbidden: {why}"),
+            (resource, name) => format!("{resource} {name:?} is forbidden: {why}"),
+        };
         Self::new(Reason::Forbidden, message).about(about)
     }
 

@@ -56,6 +56,8 @@ pub(crate) enum Group {
     Member,
     /// What only Holdfast has.
     Own,
+    /// Users and rights of the resource API, with the flags of kube-apiserver. A list may be given more than once.
+    Api,
     /// Who the member is and whom it joins.
     Cluster,
     /// Limits for clients.
@@ -104,13 +106,59 @@ pub(crate) const NODE: &[Flag] = flags! {
     [Own]
     "listen-api-urls" List, "" Works "Where kubectl connects: https, or http on loopback. Without any flag: https://127.0.0.1:6443.";
     "api-cert-dir" Text, "" Works "Folder of the API's certificates; missing ones are made. If not given: pki in the data folder.";
-    "guard-registry" Bool, "true" Works "If the resource API is on, etcd's clients can read its keys (/registry/), but not write them.";
+    "guard-registry" Bool, "true" Works "Keep etcd's clients from writing the API's keys (/registry/), and strangers from reading them.";
     "client-shards" Number(0, 1024), "0" Works "Threads that serve client connections; 0 means one per core.";
     "memory-budget" Size, "512MiB" Works "Total memory, roughly. The index of all keys comes first; values and caches share the rest.";
     "wal-direct-writes" Bool, "true" Works "Write the raft log without the page cache, if the file system supports that.";
     "scrub-rate" Size, "4MiB" Works "How much stored data to check for damage in the background, per second; 0 turns it off.";
     "accept-copied-data" Text, "" Works "Start on a copied data folder. Without this flag the node refuses, and names the value to use.";
     "end-with-stdin" Bool, "false" Works "Stop when standard input is closed, so that the node ends with the program that started it.";
+
+    [Api]
+    "authorization-mode" List, "Node,RBAC" Works "Who decides about requests, in this order: Node, RBAC, Webhook, AlwaysAllow, AlwaysDeny.";
+    "anonymous-auth" Bool, "true" Works "Let in requests without a user. They may read health and version, unless roles allow more.";
+    "client-ca-file" Text, "" Works "CA of the API's client certificates, beside ca.crt of --api-cert-dir.";
+    "token-auth-file" Text, "" Works "A file with lines of token,user,uid and, if you like, groups in quotes.";
+    "enable-bootstrap-token-auth" Bool, "false" Works "Accept the tokens with which kubeadm joins new nodes.";
+    "service-account-issuer" List, "https://kubernetes.default.svc.cluster.local" Works "The issuers of service accounts' tokens. New tokens get the first one.";
+    "service-account-signing-key-file" Text, "" Works "The key that signs those tokens. If not given, the cluster makes one and keeps it in the store.";
+    "service-account-key-file" List, "" Works "Files with more keys whose tokens are accepted: PEM, or a JSON Web Key Set.";
+    "service-account-jwks-uri" Text, "" Works "Where others find the public keys, if not at the issuer.";
+    "service-account-max-token-expiration" Duration, "0s" Works "The longest life of a token; 0s for no limit.";
+    "service-account-extend-token-expiration" Bool, "true" Works "Let the tokens in pods last a year, for programs that never read them again.";
+    "api-audiences" List, "" Works "The audiences that stand for this API; the issuers if not given.";
+    "authentication-config" Text, "" Works "An AuthenticationConfiguration: other issuers of tokens (OIDC), with rules in CEL.";
+    "oidc-issuer-url" Text, "" Works "One such issuer, without a file.";
+    "oidc-client-id" Text, "" Works "The audience that its tokens must have.";
+    "oidc-ca-file" Text, "" Works "CA of the issuer's certificate; those of the system if not given.";
+    "oidc-username-claim" Text, "sub" Works "The claim with the user's name.";
+    "oidc-username-prefix" Text, "" Works "Put before that name; - for nothing. If not given: the issuer and #, except for the claim email.";
+    "oidc-groups-claim" Text, "" Works "The claim with the user's groups.";
+    "oidc-groups-prefix" Text, "" Works "Put before each group.";
+    "oidc-required-claim" List, "" Works "Claims that a token must have, as claim=value,...";
+    "authentication-token-webhook-config-file" Text, "" Works "The kubeconfig of a server that is asked about unknown tokens.";
+    "authorization-webhook-config-file" Text, "" Works "The kubeconfig of the server that decides in the mode Webhook.";
+    "requestheader-client-ca-file" Text, "" Works "CA of a proxy that names users in headers.";
+    "requestheader-allowed-names" List, "" Works "The common names that its certificate may have; any if not given.";
+    "requestheader-username-headers" List, "X-Remote-User" Works "Its headers with the user's name.";
+    "requestheader-uid-headers" List, "" Works "Its headers with the user's uid.";
+    "requestheader-group-headers" List, "X-Remote-Group" Works "Its headers with the user's groups.";
+    "requestheader-extra-headers-prefix" List, "X-Remote-Extra-" Works "How its headers begin that say more about the user.";
+    "enable-admission-plugins" List, "" Works "Plugins that must be on. All that Holdfast has are on already; it refuses others.";
+    "disable-admission-plugins" List, "" Works "Plugins to switch off, such as ServiceAccount.";
+    "service-cluster-ip-range" Text, "10.96.0.0/12" Works "The IPv4 network for the addresses of services. Give all members the same one.";
+    "audit-log-path" Text, "" Works "Where to write who did what: a file, or - for the standard output.";
+    "audit-policy-file" Text, "" Works "An audit Policy: what is written of which requests. If not given: one line for each.";
+    "audit-log-maxsize" Number(0, 1 << 30), "100" Works "Megabytes after which a new audit log begins; 0 for never.";
+    "audit-log-maxbackup" Number(0, MAX), "100" Works "How many old audit logs are kept; 0 for all.";
+    "audit-log-maxage" Number(0, MAX), "366" Works "For how many days they are kept; 0 for ever.";
+    "service-account-lookup" Bool, "true" NoEffect "Check that the account of a token exists. Always on.";
+    "authentication-token-webhook-version" Choice(&["v1"]), "v1" NoEffect "The version of the webhook's messages. Always v1.";
+    "authorization-webhook-version" Choice(&["v1"]), "v1" NoEffect "The version of the webhook's messages. Always v1.";
+    "authentication-token-webhook-cache-ttl" Duration, "0s" NoEffect "How long answers of the webhook are kept. Holdfast keeps none.";
+    "authorization-webhook-cache-authorized-ttl" Duration, "0s" NoEffect "How long answers of the webhook are kept. Holdfast keeps none.";
+    "authorization-webhook-cache-unauthorized-ttl" Duration, "0s" NoEffect "How long answers of the webhook are kept. Holdfast keeps none.";
+    "encryption-provider-config" Text, "" NotBuilt "Encrypt Secrets in the store. Use an encrypted file system instead.";
 
     [Cluster]
     "initial-advertise-peer-urls" List, "http://localhost:2380" Works "This member's peer addresses; its id is made from them at the first start.";

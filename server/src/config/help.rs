@@ -62,6 +62,10 @@ const SECTIONS: &[(Group, &str)] = &[
     (Group::Limits, "Limits"),
     (Group::Monitoring, "Logs and metrics"),
     (Group::Security, "Security"),
+    (
+        Group::Api,
+        "Users and rights of the resource API, as in kube-apiserver",
+    ),
     (Group::Tuning, "Tuning"),
 ];
 

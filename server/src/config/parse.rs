@@ -218,6 +218,13 @@ impl Values {
     fn put(&mut self, flag: usize, text: String, place: String) -> Result<(), ConfigError> {
         match value::check(self.table[flag].kind, &text) {
             Ok(()) => {
+                let Flag { group, kind, .. } = self.table[flag];
+                let text = match self.set[flag].take() {
+                    Some(earlier) if (group, kind) == (flags::Group::Api, Kind::List) => {
+                        format!("{},{text}", earlier.text)
+                    }
+                    _ => text,
+                };
                 self.set[flag] = Some(Setting { text, place });
                 Ok(())
             }

@@ -193,6 +193,7 @@ pub(super) async fn observe(
     let method = service.counters(Rpc::Observe);
     // As in etcd, who may not see the leader sees a stream without news.
     let end = end_of_prefix(&prefix);
+    context.guard.read(&prefix, &end)?;
     let asked = Asked::Read(&prefix, &end);
     if service.node.permit(&context.call, asked).await.is_err() {
         return Ok(Outcome::of_messages(method, stream::empty()));

@@ -93,6 +93,11 @@ pub const GUARDED: Status = Status::fixed(
     "etcdserver: permission denied: keys under /registry/ belong to the resource API here; write them through it \
      (kubectl), or start holdfast with --guard-registry=false",
 );
+/// A stranger wants to read keys of the resource API. etcd has no such error.
+pub const HIDDEN: Status = Status::fixed(Code::PermissionDenied, HIDDEN_TEXT);
+const HIDDEN_TEXT: &str = "etcdserver: permission denied: this could show keys under /registry/, which hold every Secret. Log in, or \
+     show a certificate; the node's own will do: etcdctl --endpoints https://.. --cacert <data-dir>/pki/ca.crt --cert \
+     <data-dir>/pki/admin.crt --key <data-dir>/pki/admin.key. Or start holdfast with --guard-registry=false";
 /// A request about a lease of the resource API. etcd has no such error.
 pub const GUARDED_LEASE: Status = Status::fixed(
     Code::PermissionDenied,
@@ -343,6 +348,7 @@ pub const fn watch_refusal(why: Refused) -> &'static str {
         Refused::Revision => "etcdserver: mvcc: required revision has been compacted",
         Refused::EmptyRange => "mvcc: watcher range is empty",
         Refused::DuplicateId => "mvcc: duplicate watch ID provided on the WatchStream",
+        Refused::Hidden => HIDDEN_TEXT,
         Refused::TooMany => "holdfast: there is no memory for another watcher",
     }
 }

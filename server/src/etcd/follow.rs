@@ -46,7 +46,7 @@ impl Inside {
             caller: context.call.caller.clone(),
             timeout: service.options.request_timeout,
             until: context.client_left().map(|left| Instant::now() + left),
-            guard: service.guard(),
+            guard: context.guard,
         }
     }
 
@@ -71,6 +71,7 @@ impl Inside {
 
     /// The keys of a range, of the newest state.
     pub(super) async fn range(&self, request: &RangeRequest) -> Result<RangeResponse, Status> {
+        self.guard.read(&request.key, &request.range_end)?;
         let asked = Asked::Read(&request.key, &request.range_end);
         let view = self.node.read(&self.call(), asked, false).await;
         let view = view.map_err(inner)?;

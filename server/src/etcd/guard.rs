@@ -1,5 +1,5 @@
 //! Keeps etcd's clients from writing keys of the resource API: objects that the API has not checked might be
-//! unreadable. Clients may read all of them.
+//! unreadable. Only clients with a certificate or a user may read them: these keys hold every Secret.
 //!
 //! Some objects end with a lease, so the API's leases are guarded, too. Their ids are negative; the ids that are chosen
 //! for etcd's clients are positive. A client may put a key of its own under such a lease: only that key ends early.
@@ -8,19 +8,59 @@ use proto::etcd::etcdserverpb::request_op::Request;
 use proto::etcd::etcdserverpb::{DeleteRangeRequest, RequestOp, TxnRequest};
 
 use super::error::{self, Status};
+use super::{Rpc, Rule};
 
 /// Where the resource API keeps its objects: from the first key up to the second.
 const OBJECTS: [&[u8]; 2] = [b"/registry/", b"/registry0"];
 
-/// Refuses writes of the resource API's keys, if it is on.
-#[derive(Clone, Copy, Debug)]
+/// Refuses a client what it may not do with the resource API's keys. The default refuses nothing.
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Guard {
     is_on: bool,
+    /// Whether the client may not read them either.
+    hides: bool,
+}
+
+fn touches_objects(from: &[u8], end: &[u8]) -> bool {
+    match end {
+        [] => from.starts_with(OBJECTS[0]),
+        [0] => from < OBJECTS[1],
+        end => from < OBJECTS[1] && end > OBJECTS[0],
+    }
 }
 
 impl Guard {
     pub(super) fn new(is_on: bool) -> Self {
-        Self { is_on }
+        Self {
+            is_on,
+            hides: false,
+        }
+    }
+
+    /// The same for a client that has shown neither a certificate nor a user.
+    pub(super) fn of_stranger(self) -> Self {
+        Self {
+            hides: self.is_on,
+            ..self
+        }
+    }
+
+    /// Whether a range may be read.
+    pub(super) fn read(self, key: &[u8], range_end: &[u8]) -> Result<(), Status> {
+        if self.hides && touches_objects(key, range_end) {
+            return Err(error::HIDDEN);
+        }
+        Ok(())
+    }
+
+    /// Whether an RPC may be called. A snapshot holds all keys, and whoever may set up users can make one for themselves.
+    pub(super) fn call(self, rpc: Rpc) -> Result<(), Status> {
+        let gives_rights =
+            rpc.rule() == Rule::Root && self.hides && rpc.names().0 == "etcdserverpb.Auth";
+        if gives_rights || rpc == Rpc::Snapshot {
+            return self.read(OBJECTS[0], OBJECTS[1]);
+        }
+        Ok(())
     }
 
     /// Whether a key may be put.
@@ -30,12 +70,7 @@ impl Guard {
 
     /// Whether a range may be deleted.
     pub(super) fn delete(self, request: &DeleteRangeRequest) -> Result<(), Status> {
-        let (from, end) = (&request.key[..], &request.range_end[..]);
-        self.refuse_if(match end {
-            [] => from.starts_with(OBJECTS[0]),
-            [0] => from < OBJECTS[1],
-            end => from < OBJECTS[1] && end > OBJECTS[0],
-        })
+        self.refuse_if(touches_objects(&request.key, &request.range_end))
     }
 
     /// Whether a lease may be granted, kept alive or revoked.
@@ -52,7 +87,11 @@ impl Guard {
             return Ok(());
         }
         let mut operations = request.success.iter().chain(&request.failure);
-        operations.try_for_each(|operation| self.operation(operation))
+        operations.try_for_each(|operation| self.operation(operation))?;
+        request
+            .compare
+            .iter()
+            .try_for_each(|compare| self.read(&compare.key, &compare.range_end))
     }
 
     fn operation(self, operation: &RequestOp) -> Result<(), Status> {
@@ -60,7 +99,8 @@ impl Guard {
             Some(Request::RequestPut(put)) => self.put(&put.key),
             Some(Request::RequestDeleteRange(delete)) => self.delete(delete),
             Some(Request::RequestTxn(txn)) => self.txn(txn),
-            Some(Request::RequestRange(_)) | None => Ok(()),
+            Some(Request::RequestRange(range)) => self.read(&range.key, &range.range_end),
+            None => Ok(()),
         }
     }
 

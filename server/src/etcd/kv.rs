@@ -199,7 +199,7 @@ pub(super) async fn put(
     request: PutRequest,
 ) -> Result<Outcome, Status> {
     check::put(&request)?;
-    service.guard().put(&request.key)?;
+    context.guard.put(&request.key)?;
     check_size(service, context)?;
     let key = request.key.clone();
     let Answer::Put(mut answer) = service
@@ -226,7 +226,7 @@ pub(super) async fn delete_range(
     request: DeleteRangeRequest,
 ) -> Result<Outcome, Status> {
     check::delete_range(&request)?;
-    service.guard().delete(&request)?;
+    context.guard.delete(&request)?;
     check_size(service, context)?;
     let (key, range_end) = (request.key.clone(), request.range_end.clone());
     let Answer::DeleteRange(mut answer) = service
@@ -253,7 +253,7 @@ pub(super) async fn txn(
     request: TxnRequest,
 ) -> Result<Outcome, Status> {
     check::txn(&request, service.options.max_txn_ops)?;
-    service.guard().txn(&request)?;
+    context.guard.txn(&request)?;
     let reach = service.node.reader().reach(&request);
     if reach > MOST_KEYS_OF_TXN {
         // How many keys there are is not for everybody.
@@ -360,6 +360,9 @@ async fn read_point(
 ) -> Result<Arc<View>, Status> {
     if !is_serializable && service.node.is_learner() {
         return Err(error::NOT_FOR_LEARNER);
+    }
+    if let Asked::Read(key, range_end) = asked {
+        context.guard.read(key, range_end)?;
     }
     let read = service.node.read(&context.call, asked, is_serializable);
     Ok(read.await?)

@@ -105,6 +105,7 @@ async fn keys_of(service: &Service, context: &Context, id: i64) -> Result<Vec<By
     // A key may have come to the lease since then.
     let auth = &node.reader().view().auth;
     for key in &keys {
+        context.guard.read(key, &[])?;
         node.judge(&context.call.caller, Asked::Read(key, &[]), auth)?;
     }
     Ok(keys)

@@ -40,6 +40,7 @@ use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt as _};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Method as HttpMethod, Request, Response, Version};
+use machinery::access::MASTERS;
 use prost::Message;
 use proto::etcd::etcdserverpb::Member;
 use store::auth::Asked;
@@ -93,6 +94,9 @@ pub struct Options {
     pub min_lease_ttl: i64,
     /// Whether clients may not write where the resource API keeps its objects.
     pub guards_objects: bool,
+    /// Whether the client port has the resource API's certificates, for lack of its own. That authority also signs for
+    /// kubelets and tenants, so only its administrators count here.
+    pub borrows_tls: bool,
 }
 
 /// Everything that answers on the client port; one for a node, shared by all connections.
@@ -144,6 +148,7 @@ const SNAPSHOTS: usize = 2;
 /// What a handler knows besides its request.
 pub(crate) struct Context {
     pub(crate) call: Call,
+    guard: guard::Guard,
     /// The length of the encoded request.
     pub(crate) received: usize,
     started: Instant,
@@ -259,6 +264,18 @@ impl Service {
         guard::Guard::new(self.options.guards_objects)
     }
 
+    /// The same, with the keys that one client may not read. If users must log in, their roles decide.
+    fn guard_of(&self, peer: &Peer, caller: &Caller) -> guard::Guard {
+        let is_admin = || peer.holder().is_some_and(|(user, _)| user.is_in(MASTERS));
+        let has_certificate =
+            || peer.certificate().is_some() && (!self.options.borrows_tls || is_admin());
+        let has_user = || !caller.name().is_empty() && self.node.reader().view().auth.is_enabled();
+        match self.guard() {
+            guard if !self.options.guards_objects || has_certificate() || has_user() => guard,
+            guard => guard.of_stranger(),
+        }
+    }
+
     /// A service for the connections of one node. `stopping` turns true when the server begins to stop.
     pub fn new(
         node: Node,
@@ -318,7 +335,10 @@ impl Service {
             Rpc::Range => self.unary(rpc, peer, request, kv::range).await,
             Rpc::Put => self.unary(rpc, peer, request, kv::put).await,
             Rpc::Txn => self.unary(rpc, peer, request, kv::txn).await,
-            Rpc::Watch => self.stream(rpc, peer, request, Self::watch).await,
+            Rpc::Watch => {
+                let open = |service: &Self, body, caller| service.watch(body, peer, caller);
+                self.stream(rpc, peer, request, open).await
+            }
             Rpc::LeaseKeepAlive => self.stream(rpc, peer, request, Self::keep_alive).await,
             Rpc::DeleteRange => boxed!(kv::delete_range),
             Rpc::RangeStream => boxed!(kv::range_stream),
@@ -391,7 +411,7 @@ impl Service {
         let mut call = method.begin();
         let outcome = match self.open(rpc, peer, request).await {
             Ok((context, message)) => {
-                let outcome = match self.admit(rpc, &context.call).await {
+                let outcome = match self.admit(rpc, &context).await {
                     Ok(()) => handler(self, &context, message).await,
                     Err(status) => Err(status),
                 };
@@ -442,6 +462,7 @@ impl Service {
         self.counters(rpc).received(received);
         let message = M::decode(encoded).map_err(|_| error::MALFORMED)?;
         let context = Context {
+            guard: self.guard_of(peer, &caller),
             call: Call::of(caller, timeout),
             received,
             started: Instant::now(),
@@ -470,14 +491,14 @@ impl Service {
     }
 
     /// Refuses callers who may not use an RPC at all.
-    async fn admit(&self, rpc: Rpc, call: &Call) -> Result<(), Status> {
+    async fn admit(&self, rpc: Rpc, context: &Context) -> Result<(), Status> {
         let asked = match rpc.rule() {
             Rule::User => Asked::Login,
             Rule::Root => Asked::Root,
             Rule::Anybody | Rule::Request => return Ok(()),
         };
-        self.node.permit(call, asked).await?;
-        Ok(())
+        self.node.permit(&context.call, asked).await?;
+        context.guard.call(rpc)
     }
 
     /// Checks the metadata of a request. Returns the client's timeout, if there is one, and what it shows of itself.
@@ -546,7 +567,7 @@ impl Service {
         }
     }
 
-    fn watch<B>(&self, inbound: B, caller: Caller) -> Result<watch::Call<B>, Status>
+    fn watch<B>(&self, inbound: B, peer: &Peer, caller: Caller) -> Result<watch::Call<B>, Status>
     where
         B: Inbound,
     {
@@ -555,7 +576,8 @@ impl Service {
             return Err(error::TOO_MANY_STREAMS);
         }
         let method = self.counters(Rpc::Watch).clone();
-        Ok(watch::Call::new(inbound, hub, caller, method))
+        let guard = self.guard_of(peer, &caller);
+        Ok(watch::Call::new(inbound, hub, caller, method).guarded(guard))
     }
 }
 

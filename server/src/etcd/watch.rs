@@ -17,6 +17,7 @@ use proto::etcd::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchRequest
 
 use super::codec::{self, Inbound};
 use super::error::{self, Status};
+use super::guard::Guard;
 use super::messages::Messages;
 use crate::login::Caller;
 use crate::metrics::GrpcMethod;
@@ -34,6 +35,7 @@ const FRAGMENT: [u8; 2] = [0x38, 0x01];
 /// One stream: the request body that it reads and the pieces of the answer.
 pub struct Call<B> {
     caller: Caller,
+    guard: Guard,
     /// The watchers live on when there are no more requests.
     requests: Messages<B>,
     stream: Stream,
@@ -58,6 +60,7 @@ where
         let limit = stream.options().message_bytes;
         Self {
             caller,
+            guard: Guard::default(),
             requests: Messages::new(inbound, limit, method.clone()),
             stream,
             items: VecDeque::new(),
@@ -68,6 +71,11 @@ where
         }
     }
 
+    /// The same behind a guard.
+    pub(super) fn guarded(self, guard: Guard) -> Self {
+        Self { guard, ..self }
+    }
+
     /// Reads requests for as long as there are any and the hub keeps up.
     fn read(&mut self, context: &mut Context<'_>) -> Result<(), Status> {
         while self.stream.takes_requests() {
@@ -75,7 +83,7 @@ where
                 // An empty request is ignored.
                 Poll::Ready(Some(request)) => match request
                     .request_union
-                    .map(|request| understand(request, &self.caller))
+                    .map(|request| understand(request, &self.caller, self.guard))
                 {
                     Some(crate::watch::Request::Progress)
                         if self.stream.tell_progress(&mut self.items) => {}
@@ -283,16 +291,18 @@ fn response(identity: &Identity, notice: &crate::watch::Notice) -> WatchResponse
     response
 }
 
-fn understand(request: RequestUnion, caller: &Caller) -> crate::watch::Request {
+fn understand(request: RequestUnion, caller: &Caller, guard: Guard) -> crate::watch::Request {
     use crate::watch::Request;
     match request {
-        RequestUnion::CreateRequest(create) => Request::Create(understand_create(&create, caller)),
+        RequestUnion::CreateRequest(create) => {
+            Request::Create(understand_create(&create, caller, guard))
+        }
         RequestUnion::CancelRequest(cancel) => Request::Cancel(cancel.watch_id),
         RequestUnion::ProgressRequest(_) => Request::Progress,
     }
 }
 
-fn understand_create(create: &WatchCreateRequest, caller: &Caller) -> Create {
+fn understand_create(create: &WatchCreateRequest, caller: &Caller, guard: Guard) -> Create {
     let leaves_out = |filter: FilterType| create.filters.contains(&(filter as i32));
     Create {
         caller: caller.clone(),
@@ -305,5 +315,6 @@ fn understand_create(create: &WatchCreateRequest, caller: &Caller) -> Create {
         with_previous: create.prev_kv,
         fragment: create.fragment,
         is_inside: false,
+        is_hidden: guard.read(&create.key, &create.range_end).is_err(),
     }
 }

@@ -9,12 +9,10 @@ use std::time::Instant;
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
-/// How many bytes of lines may wait.
-const ROOM: usize = 1 << 20;
-
 /// The lines on their way to one output.
-#[derive(Default)]
-pub(super) struct Queue {
+pub(crate) struct Queue {
+    /// How many bytes of lines may wait.
+    room: usize,
     waiting: Mutex<Waiting>,
     changed: Condvar,
 }
@@ -39,14 +37,20 @@ impl Waiting {
 impl Queue {
     /// Starts the thread that writes to `output`, until the process ends. `gap` makes the line that stands for so many
     /// dropped ones.
-    pub(super) fn start(
+    pub(crate) fn start(
+        name: &str,
+        room: usize,
         output: Box<dyn Write + Send>,
         gap: impl Fn(u64) -> String + Send + 'static,
     ) -> io::Result<Arc<Self>> {
-        let queue = Arc::new(Self::default());
+        let queue = Arc::new(Self {
+            room,
+            waiting: Mutex::default(),
+            changed: Condvar::new(),
+        });
         let lines = queue.clone();
         let started = thread::Builder::new()
-            .name("process-log".to_owned())
+            .name(name.to_owned())
             .spawn(move || lines.write(output, gap));
         started.map(|_| queue).map_err(|error| {
             let text = format!("cannot start the thread that writes the log: {error}");
@@ -55,9 +59,9 @@ impl Queue {
     }
 
     /// Adds a line, and never waits for the output. There is always room for the last line of a process.
-    pub(super) fn add(&self, line: &str, is_last: bool) {
+    pub(crate) fn add(&self, line: &str, is_last: bool) {
         let mut waiting = self.waiting.lock();
-        let has_room = waiting.lines.len() + line.len() <= ROOM;
+        let has_room = waiting.lines.len() + line.len() <= self.room;
         if waiting.dropped == 0 && (has_room || is_last) {
             waiting.lines.extend_from_slice(line.as_bytes());
         } else if is_last {
@@ -69,7 +73,7 @@ impl Queue {
     }
 
     /// Waits until everything is written, but not beyond `until`.
-    pub(super) fn flush(&self, until: Instant) {
+    pub(crate) fn flush(&self, until: Instant) {
         let mut waiting = self.waiting.lock();
         let is_open = |waiting: &mut Waiting| waiting.is_writing || !waiting.is_empty();
         self.changed.wait_while_until(&mut waiting, is_open, until);

@@ -135,7 +135,7 @@ impl listen::Serve for PeerService {
         let received = &self.metrics.peer_received_bytes;
         let received = received.with_label_values(&[&format!("{from:x}")]);
         let mut request = request.map(|body| channel::counted(body, received));
-        if let Some(certificate) = &peer.certificate {
+        if let Some(certificate) = peer.certificate() {
             let shown = Shown(certificate.clone());
             request.extensions_mut().insert(shown);
         }

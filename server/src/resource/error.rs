@@ -96,3 +96,9 @@ pub(crate) fn broken() -> Status {
 pub(crate) fn exhausted(what: &str) -> Status {
     Status::new(Reason::InternalError, what)
 }
+
+/// The cluster's own key for tokens is not there yet, or is damaged.
+pub(crate) fn no_key() -> Status {
+    let message = "there is no usable key for the tokens of service accounts; the leader makes one at its start";
+    Status::new(Reason::ServiceUnavailable, message).again_after(1)
+}

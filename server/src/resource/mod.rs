@@ -5,10 +5,12 @@
 //! `machinery`. The modules here are:
 //!
 //! - `door`: HTTP in and out; `request`: who asks for what; `reply`: the forms of answers;
+//! - `access`: who the user is, whether they may, and who did what;
 //! - `read`: get, list and watch; `write`: the one loop for all changes; `strategy`: rules for single kinds;
 //! - `objects`: keys, stored bytes and transactions; `live`: what this member serves now;
 //! - `keeper`: the leader's background work; `face`: a page for people; `webhook`: calls to other servers.
 
+pub mod access;
 mod door;
 mod error;
 mod face;
@@ -20,10 +22,8 @@ mod pki;
 mod read;
 mod reply;
 mod request;
-mod reviews;
 mod strategy;
 mod webhook;
-mod who;
 mod write;
 
 use std::io::Write as _;
@@ -32,15 +32,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use machinery::kind::{Kind, Kinds};
-use tokio::sync::Semaphore;
 
 pub use self::door::Door;
 pub(crate) use self::keeper::run as look_after;
 pub use self::pki::Pki;
+pub use self::strategy::Network;
 
+use self::access::Access;
+use self::access::fairness::Fairness;
 use self::door::{Furnished, LARGE_AT_ONCE, unknown};
 use self::face::Face;
-use self::live::Live;
+use self::live::{Live, LiveRights};
 use self::objects::Registry;
 use self::read::feed::Feeds;
 use crate::channel::Dialer;
@@ -50,12 +52,8 @@ use crate::node::Node;
 /// The kubeconfig's file name in the data folder.
 pub const KUBECONFIG: &str = "admin.kubeconfig";
 
-/// How many reads and writes run at the same time, not counting watches. Further ones are told to try again.
-const READS: usize = 400;
-const WRITES: usize = 200;
-
 /// Settings of the API.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Options {
     /// How long the store may take for one call.
     pub request_timeout: Duration,
@@ -63,6 +61,12 @@ pub struct Options {
     pub max_request_bytes: usize,
     /// The port that others reach the API by.
     pub port: u16,
+    /// A request that takes longer is logged.
+    pub slow_request: Duration,
+    /// The addresses of services.
+    pub services: Network,
+    /// The authorities of clients and those of the proxy, as PEM. Other servers of the cluster trust them, too.
+    pub authorities: [String; 2],
 }
 
 /// The API.
@@ -72,10 +76,10 @@ pub struct Api {
     face: Face,
     feeds: Feeds,
     furnished: Furnished,
-    /// The port that others reach this member's API by.
-    port: u16,
-    reads: Semaphore,
-    writes: Semaphore,
+    options: Options,
+    access: Access,
+    rights: LiveRights,
+    fairness: Fairness,
     large: Offload,
 }
 
@@ -113,7 +117,7 @@ pub fn print_kubeconfig(data_dir: &std::path::Path) -> ExitCode {
 
 impl Api {
     /// The API of a node. `dialer` connects to the client ports of other members.
-    pub fn new(node: Node, dialer: Dialer, options: Options) -> Self {
+    pub fn new(node: Node, dialer: Dialer, access: Access, options: Options) -> Self {
         Self {
             registry: Registry {
                 node,
@@ -126,11 +130,20 @@ impl Api {
             face: Face::new(dialer),
             feeds: Feeds::default(),
             furnished: Furnished::default(),
-            port: options.port,
-            reads: Semaphore::new(READS),
-            writes: Semaphore::new(WRITES),
+            options,
+            access,
+            rights: LiveRights::new(),
+            fairness: Fairness::default(),
             large: Offload::new(LARGE_AT_ONCE),
         }
+    }
+
+    /// Writes the last events of the audit log.
+    pub(crate) fn finish(&self) {
+        self.access
+            .audit
+            .iter()
+            .for_each(access::audit::Audit::flush);
     }
 
     /// A kind that ships with the binary.

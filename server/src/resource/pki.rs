@@ -12,15 +12,13 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use machinery::access::MASTERS;
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType,
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, SanType,
 };
 
 use crate::tls::{Clients, Identity, Settings, write};
-
-/// The group that may do everything. The name is upstream's.
-pub(crate) const MASTERS: &str = "system:masters";
 
 /// Certificates are valid until this many years after 2036.
 const YEARS: i32 = 10;
@@ -69,8 +67,8 @@ fn names(names: &[&str], addresses: impl IntoIterator<Item = IpAddr>) -> io::Res
 }
 
 impl Pki {
-    /// Opens the certificates of a folder, and creates missing ones. `addresses` are those that the server listens on.
-    pub fn open(folder: &Path, addresses: &[SocketAddr]) -> io::Result<Self> {
+    /// Opens the certificates of a folder, and creates missing ones. `addresses` are those by which the server is reached.
+    pub fn open(folder: &Path, addresses: &[IpAddr]) -> io::Result<Self> {
         fs::create_dir_all(folder)?;
         let pki = Self {
             folder: folder.to_owned(),
@@ -78,9 +76,7 @@ impl Pki {
         let issuer = pki.authority()?;
         pki.certify(&issuer, "apiserver", || {
             let mut params = params("holdfast", None);
-            let service = IpAddr::V4(Ipv4Addr::new(10, 96, 0, 1));
-            let own = addresses.iter().map(SocketAddr::ip);
-            params.subject_alt_names = names(&SERVICE, iter::once(service).chain(own))?;
+            params.subject_alt_names = names(&SERVICE, addresses.iter().copied())?;
             params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
             Ok(params)
         })?;

@@ -5,13 +5,14 @@
 
 use std::collections::HashMap;
 use std::io::{self, ErrorKind};
+use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use http::header::{ACCEPT, CONTENT_TYPE, HOST, USER_AGENT};
+use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, USER_AGENT};
 use http::{Request, StatusCode, Uri};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::client::conn::http1::{self, SendRequest};
@@ -19,7 +20,7 @@ use hyper_util::rt::TokioIo;
 use machinery::kind::{Kind, Kinds};
 use parking_lot::Mutex;
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 
@@ -85,6 +86,10 @@ pub(crate) struct Webhook {
     service: Option<(String, String)>,
     /// The authorities that its certificate may come from; those of the system if none.
     bundle: Option<Bytes>,
+    /// The certificate and the key that it is shown, as PEM.
+    identity: Option<Bytes>,
+    /// The token that it is shown.
+    token: Option<String>,
     tls: OnceLock<Result<Arc<Tls>, String>>,
     unused: Mutex<Vec<(Address, Sender)>>,
     /// Places for requests that need it.
@@ -122,11 +127,93 @@ impl Webhook {
             address,
             service,
             bundle: bundle.map(Bytes::from),
+            identity: None,
+            token: None,
             tls: OnceLock::new(),
             unused: Mutex::default(),
             places: Semaphore::new(PLACES),
             large: Offload::new(LARGE_AT_ONCE),
         }
+    }
+
+    /// The server at a URL. Its certificate must come from these authorities, or from those of the system if there are none.
+    pub(crate) fn at(url: &str, authorities: &[u8]) -> Result<Self, String> {
+        let uri = url
+            .parse::<Uri>()
+            .ok()
+            .filter(|uri| uri.scheme_str() == Some("https"));
+        let uri = uri.ok_or_else(|| format!("{url:?} is not a URL with https"))?;
+        Ok(Self {
+            path: uri
+                .path_and_query()
+                .map_or("/", |all| all.as_str())
+                .to_owned(),
+            ..Self::new(&json!({ "url": url, "caBundle": STANDARD.encode(authorities) }))
+        })
+    }
+
+    /// The server of a kubeconfig's current context. The names of its files start from a folder.
+    pub(crate) fn of_kubeconfig(text: &str, folder: &Path) -> Result<Self, String> {
+        let config: Value = serde_saphyr::from_str(text).map_err(|error| error.to_string())?;
+        // Without a name, the first one counts.
+        let named = |what: &str, name: &Value| {
+            let mut all = config[format!("{what}s")].as_array().into_iter().flatten();
+            all.find(|one| name.is_null() || one["name"] == *name)
+                .map_or(&Value::Null, |one| &one[what])
+        };
+        let context = named("context", &config["current-context"]);
+        let (cluster, user) = (
+            named("cluster", &context["cluster"]),
+            named("user", &context["user"]),
+        );
+        let bytes = |part: &Value, name: &str| match (
+            part[format!("{name}-data")].as_str(),
+            part[name].as_str(),
+        ) {
+            (Some(data), _) => STANDARD
+                .decode(data)
+                .map_err(|error| format!("{name}-data: {error}")),
+            (_, Some(file)) => {
+                std::fs::read(folder.join(file)).map_err(|error| format!("{file}: {error}"))
+            }
+            _ => Ok(Vec::new()),
+        };
+        let identity = [
+            bytes(user, "client-certificate")?,
+            bytes(user, "client-key")?,
+        ]
+        .join(&b'\n');
+        let webhook = Self {
+            identity: (identity.len() > 1).then(|| identity.into()),
+            token: user["token"].as_str().map(str::to_owned),
+            ..Self::at(
+                cluster["server"].as_str().unwrap_or_default(),
+                &bytes(cluster, "certificate-authority")?,
+            )?
+        };
+        webhook.tls()?;
+        Ok(webhook)
+    }
+
+    /// Fetches the JSON at its URL.
+    pub(crate) async fn get(
+        &self,
+        registry: &Registry,
+        timeout: Duration,
+    ) -> Result<Value, String> {
+        self.ask(registry, timeout, &self.path, Bytes::new()).await
+    }
+
+    /// [`Webhook::call`] with one of its places. Anybody can cause such calls, so their number has a limit.
+    pub(crate) async fn call_in_turn(
+        &self,
+        registry: &Registry,
+        timeout: Duration,
+        request: &Value,
+    ) -> Result<Value, String> {
+        let place = tokio::time::timeout(timeout, self.places.acquire()).await;
+        let _place = place.map_err(|_| "too many requests wait for the webhook")?;
+        self.call(registry, timeout, request).await
     }
 
     /// Sends a request and returns the answer. Errors are told as upstream does.
@@ -139,12 +226,25 @@ impl Webhook {
         request: &impl Serialize,
     ) -> Result<Value, String> {
         let body = serde_json::to_vec(request).map_err(|error| error.to_string())?;
-        let path = format!("{}?timeout={}s", self.path, timeout.as_secs());
-        let answered = tokio::time::timeout(timeout, self.send(registry, &path, body.into()));
+        let mark = if self.path.contains('?') { '&' } else { '?' };
+        let path = format!("{}{mark}timeout={}s", self.path, timeout.as_secs());
+        self.ask(registry, timeout, &path, body.into()).await
+    }
+
+    /// Without a body, it is a GET.
+    async fn ask(
+        &self,
+        registry: &Registry,
+        timeout: Duration,
+        path: &str,
+        body: Bytes,
+    ) -> Result<Value, String> {
+        let method = if body.is_empty() { "Get" } else { "Post" };
+        let answered = tokio::time::timeout(timeout, self.send(registry, path, body));
         let answered = answered.await;
         let answered = answered.unwrap_or_else(|_| Err("context deadline exceeded".to_owned()));
-        let (code, body) =
-            answered.map_err(|why| format!("Post \"https://{}{path}\": {why}", self.authority))?;
+        let (code, body) = answered
+            .map_err(|why| format!("{method} \"https://{}{path}\": {why}", self.authority))?;
         if !code.is_success() {
             return Err(refusal(code, &body));
         }
@@ -179,6 +279,19 @@ impl Webhook {
         unused.pop().map(|(_, sender)| sender)
     }
 
+    fn tls(&self) -> Result<Arc<Tls>, String> {
+        let open = || {
+            let settings = Settings {
+                bundle: self.bundle.clone(),
+                client_pem: self.identity.clone(),
+                is_http_1: true,
+                ..Settings::default()
+            };
+            Tls::open(settings).map_err(|error| error.to_string())
+        };
+        self.tls.get_or_init(open).clone()
+    }
+
     async fn connect(&self, address: &Address) -> Result<Sender, String> {
         let (host, port) = address;
         let connected = TcpStream::connect((host.as_str(), *port)).await;
@@ -186,15 +299,7 @@ impl Webhook {
         stream
             .set_nodelay(true)
             .map_err(|error| error.to_string())?;
-        let tls = self.tls.get_or_init(|| {
-            let settings = Settings {
-                bundle: self.bundle.clone(),
-                is_http_1: true,
-                ..Settings::default()
-            };
-            Tls::open(settings).map_err(|error| error.to_string())
-        });
-        let stream = tls.clone()?.connect(&self.address.0, stream).await;
+        let stream = self.tls()?.connect(&self.address.0, stream).await;
         let stream = stream.map_err(|error| error.to_string())?;
         let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(told)?;
         // It ends with the sender. Whoever waits for an answer hears of errors.
@@ -209,7 +314,15 @@ impl Webhook {
         path: &str,
         body: Bytes,
     ) -> Result<(StatusCode, Bytes), String> {
-        let request = Request::post(path)
+        let mut request = if body.is_empty() {
+            Request::get(path)
+        } else {
+            Request::post(path)
+        };
+        if let Some(token) = &self.token {
+            request = request.header(AUTHORIZATION, format!("Bearer {token}"));
+        }
+        let request = request
             .header(HOST, &self.authority)
             .header(CONTENT_TYPE, JSON)
             .header(ACCEPT, JSON)
@@ -307,8 +420,6 @@ fn refusal(code: StatusCode, body: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]

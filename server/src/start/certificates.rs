@@ -9,7 +9,7 @@ use crate::channel::Dialer;
 use crate::config::Config;
 use crate::listen::Socket;
 use crate::resource::{KUBECONFIG, Pki};
-use crate::tls::{Allowed, Settings, Tls};
+use crate::tls::{Allowed, Clients, Settings, Tls, public_parts};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -33,25 +33,75 @@ pub(super) fn to_client_ports(config: &Config) -> Result<Dialer, StartError> {
     Ok(Dialer::new(open(settings)?))
 }
 
-/// The certificates of the resource API, if it is served with TLS. Missing ones are made.
-pub(super) fn of_api(config: &Config, sockets: &[Socket]) -> Result<Option<Arc<Tls>>, StartError> {
+/// The certificates of the resource API, if it is served with TLS. Missing ones are made. Also returns, as PEM, the authorities
+/// of its clients and those of its proxy.
+pub(super) fn of_api(
+    config: &Config,
+    sockets: &[Socket],
+) -> Result<(Option<Arc<Tls>>, [String; 2]), StartError> {
     let bound = sockets.iter().map(Socket::bound);
     let secure: Vec<_> = bound
         .filter(|bound| bound.speech.tls)
         .map(|bound| bound.address)
         .collect();
     let Some(first) = secure.first() else {
-        return Ok(None);
+        return Ok(Default::default());
     };
     let folder = &config.api_cert_dir;
-    let opened = Pki::open(folder, &secure).and_then(|pki| {
+    let addresses: Vec<_> = secure
+        .iter()
+        .map(|address| address.ip())
+        .chain([config.services.first().into()])
+        .collect();
+    let opened = Pki::open(folder, &addresses).and_then(|pki| {
         pki.write_kubeconfig(&config.data_dir.join(KUBECONFIG), *first)?;
-        Tls::open(pki.settings())
+        let more = config.access.client_authorities.clone();
+        let proxy = config
+            .access
+            .proxy
+            .as_ref()
+            .map(|proxy| proxy.authorities.clone());
+        let settings = Settings {
+            more_authorities: more.clone(),
+            proxy_authorities: proxy.clone(),
+            ..pki.settings()
+        };
+        let tls = Tls::open(settings)?;
+        let own = Some(folder.join("ca.crt"));
+        Ok((
+            Some(tls),
+            [
+                public_parts(own.iter().chain(&more))?,
+                public_parts(&proxy)?,
+            ],
+        ))
     });
-    opened.map(Some).map_err(|source| StartError::Certificates {
+    opened.map_err(|source| StartError::Certificates {
         folder: folder.display().to_string(),
         source,
     })
+}
+
+/// Says who can get at the objects without the resource API.
+pub(super) fn tell_of_doors(config: &Config) {
+    if config.guards_registry {
+        tracing::info!(
+            "on etcd's client port, reading /registry/ needs a user or a client certificate; see docs/security.md"
+        );
+    } else {
+        tracing::warn!(
+            "--guard-registry=false: etcd's clients can read and write every object, whatever RBAC says"
+        );
+    }
+    if config
+        .peer_tls
+        .as_ref()
+        .is_none_or(|tls| tls.clients != Clients::Required)
+    {
+        tracing::info!(
+            "the peer port asks for no certificate: whoever reaches it can act as a member, whatever RBAC says"
+        );
+    }
 }
 
 /// Warns once a day of certificates that expire soon.

@@ -4,10 +4,13 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::fs;
 use std::io;
+use std::iter;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use rustls::client::Resumption;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
@@ -24,6 +27,8 @@ pub(super) struct Loaded {
     pub(super) stamps: Vec<Stamp>,
     /// For connections that come in; none without a certificate to show.
     pub(super) server: Option<Arc<ServerConfig>>,
+    /// Checks the certificates of these, if they are asked for one.
+    pub(super) clients: Option<Arc<OfClients>>,
     /// For connections that this side makes.
     pub(super) client: Arc<ClientConfig>,
     /// When the certificates of each file expire, in seconds since 1970.
@@ -59,6 +64,34 @@ fn certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
         ));
     }
     Ok(found)
+}
+
+/// The certificates of some files as PEM, each once, and without any key that lies beside them.
+pub(crate) fn public_parts<'a>(paths: impl IntoIterator<Item = &'a PathBuf>) -> io::Result<String> {
+    let mut all = String::new();
+    for path in paths {
+        for one in certificates(path)? {
+            let lines: Vec<_> = one.chunks(48).map(|line| STANDARD.encode(line)).collect();
+            let pem = format!(
+                "-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n",
+                lines.join("\n")
+            );
+            if !all.contains(&pem) {
+                all += &pem;
+            }
+        }
+    }
+    Ok(all)
+}
+
+fn authorities<'a>(paths: impl IntoIterator<Item = &'a PathBuf>) -> io::Result<RootCertStore> {
+    let mut all = RootCertStore::empty();
+    for path in paths {
+        for one in certificates(path)? {
+            all.add(one).map_err(|error| about(path, error))?;
+        }
+    }
+    Ok(all)
 }
 
 /// When the certificates of a file expire, in seconds since 1970. Of a chain, all are needed; of authorities, the last
@@ -108,8 +141,16 @@ impl Settings {
     pub(super) fn stamps(&self) -> Vec<Stamp> {
         let identities = self.identity.iter().chain(&self.client_identity);
         let identities = identities.flat_map(|one| [&one.certificate, &one.key]);
-        let others = self.authorities.iter().chain(&self.revoked);
-        identities.chain(others).map(|path| stamp(path)).collect()
+        let others = [
+            &self.authorities,
+            &self.more_authorities,
+            &self.proxy_authorities,
+            &self.revoked,
+        ];
+        identities
+            .chain(others.into_iter().flatten())
+            .map(|path| stamp(path))
+            .collect()
     }
 
     pub(super) fn load(&self) -> io::Result<Loaded> {
@@ -122,8 +163,12 @@ impl Settings {
                 .as_deref()
                 .map_or(Ok(BTreeSet::new()), revoked)?,
         });
+        let asks = self.identity.is_some() && self.clients != Clients::Unasked;
+        let clients = asks
+            .then(|| self.of_clients(&authorities, &rules))
+            .transpose()?;
         let server = match &self.identity {
-            Some(identity) => Some(Arc::new(self.server(identity, &authorities, &rules)?)),
+            Some(identity) => Some(Arc::new(self.server(identity, clients.clone())?)),
             None => None,
         };
         let mut expiries = Vec::new();
@@ -131,12 +176,20 @@ impl Settings {
             let path = &identity.certificate;
             expiries.push((path.clone(), expiry(path, false)?));
         }
-        if let Some(path) = &self.authorities {
+        for path in [
+            &self.authorities,
+            &self.more_authorities,
+            &self.proxy_authorities,
+        ]
+        .into_iter()
+        .flatten()
+        {
             expiries.push((path.clone(), expiry(path, true)?));
         }
         Ok(Loaded {
             stamps,
             server,
+            clients,
             client: Arc::new(self.client(authorities, rules)?),
             expiries,
         })
@@ -156,11 +209,7 @@ impl Settings {
             };
         }
         match &self.authorities {
-            Some(path) => {
-                for one in certificates(path)? {
-                    trusted.add(one).map_err(|error| about(path, error))?;
-                }
-            }
+            Some(path) => trusted = authorities(iter::once(path).chain(&self.more_authorities))?,
             // As in etcd, those of the system.
             None if !self.trusts_any_server || self.clients != Clients::Unasked => {
                 trusted.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
@@ -170,28 +219,42 @@ impl Settings {
         Ok(trusted)
     }
 
+    fn of_clients(
+        &self,
+        trusted: &Arc<RootCertStore>,
+        rules: &Arc<Rules>,
+    ) -> io::Result<Arc<OfClients>> {
+        let verifier = |authorities| {
+            let builder = WebPkiClientVerifier::builder_with_provider(
+                authorities,
+                self.protocol.provider.clone(),
+            );
+            builder.build().map_err(io::Error::other)
+        };
+        let proxies = Arc::new(authorities(&self.proxy_authorities)?);
+        Ok(Arc::new(OfClients {
+            hints: [trusted.subjects(), proxies.subjects()].concat(),
+            signed: verifier(trusted.clone())?,
+            proxies: (!proxies.is_empty())
+                .then(|| verifier(proxies))
+                .transpose()?,
+            is_strict: self.clients == Clients::Required,
+            rules: rules.clone(),
+        }))
+    }
+
     fn server(
         &self,
         identity: &Identity,
-        authorities: &Arc<RootCertStore>,
-        rules: &Arc<Rules>,
+        clients: Option<Arc<OfClients>>,
     ) -> io::Result<ServerConfig> {
         let provider = &self.protocol.provider;
         let builder = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&self.protocol.versions)
             .map_err(io::Error::other)?;
-        let builder = if self.clients == Clients::Unasked {
-            builder.with_no_client_auth()
-        } else {
-            let mut signed =
-                WebPkiClientVerifier::builder_with_provider(authorities.clone(), provider.clone());
-            if self.clients == Clients::Asked {
-                signed = signed.allow_unauthenticated();
-            }
-            builder.with_client_cert_verifier(Arc::new(OfClients {
-                signed: signed.build().map_err(io::Error::other)?,
-                rules: rules.clone(),
-            }))
+        let builder = match clients {
+            Some(clients) => builder.with_client_cert_verifier(clients),
+            None => builder.with_no_client_auth(),
         };
         let (chain, key) = identity.read()?;
         let mut config = builder
@@ -226,7 +289,16 @@ impl Settings {
                     .with_client_auth_cert(chain, key)
                     .map_err(|error| about(&identity.certificate, error))?
             }
-            None => builder.with_no_client_auth(),
+            None => match &self.client_pem {
+                Some(pem) => {
+                    let chain = CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>();
+                    let key = PrivateKeyDer::from_pem_slice(pem).map_err(io::Error::other)?;
+                    builder
+                        .with_client_auth_cert(chain.map_err(io::Error::other)?, key)
+                        .map_err(io::Error::other)?
+                }
+                None => builder.with_no_client_auth(),
+            },
         };
         config.alpn_protocols = vec![match self.is_http_1 {
             true => b"http/1.1".to_vec(),

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::iter;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
@@ -16,6 +17,9 @@ use rustls::{
     SignatureScheme,
 };
 use x509_parser::prelude::{FromDer as _, X509Certificate};
+use x509_parser::x509::X509Name;
+
+use super::Shown;
 
 /// Which names a certificate must have, beside being signed by a trusted authority.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -37,8 +41,47 @@ pub(super) struct Rules {
     pub(super) revoked: BTreeSet<Vec<u8>>,
 }
 
-/// The common name of a certificate, if it has one. Of several names the last one counts, as in Go's library: etcd and
-/// Kubernetes must see the same user.
+/// Whom a certificate names.
+#[derive(Clone, Debug, Default)]
+pub struct Holder {
+    /// The common name; empty if there is none. Of several names the last one counts, as in Go's library: etcd and
+    /// Kubernetes must see the same user.
+    pub name: String,
+    /// Kubernetes takes these for groups.
+    pub organizations: Vec<String>,
+    /// The uid, in the attribute that Kubernetes has for it.
+    pub uid: String,
+    /// When the certificate expires, in seconds since 1970.
+    pub expires: i64,
+}
+
+impl Holder {
+    /// Reads a certificate in DER.
+    pub fn of(certificate: &[u8]) -> Option<Self> {
+        let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
+        Some(Self {
+            expires: certificate.validity().not_after.timestamp(),
+            ..Self::named(certificate.subject())?
+        })
+    }
+
+    /// Reads the subject of a certificate, or of a request for one. None if a name in it cannot be read.
+    pub fn named(subject: &X509Name<'_>) -> Option<Self> {
+        let mut holder = Self::default();
+        for attribute in subject.iter_attributes() {
+            let text = || attribute.as_str().ok().map(str::to_owned);
+            match &*attribute.attr_type().to_id_string() {
+                "2.5.4.3" => holder.name = text()?,
+                "2.5.4.10" => holder.organizations.push(text()?),
+                "1.3.6.1.4.1.57683.2" => holder.uid = text()?,
+                _ => {}
+            }
+        }
+        Some(holder)
+    }
+}
+
+/// The common name of a certificate, if it has one.
 pub(super) fn common_name(certificate: &[u8]) -> Option<String> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
     let name = certificate.subject().iter_common_name().last()?;
@@ -100,16 +143,37 @@ impl Rules {
 pub(super) struct OfClients {
     /// Checks who signed them, and when they are valid.
     pub(super) signed: Arc<dyn ClientCertVerifier>,
+    /// The same for those of proxies.
+    pub(super) proxies: Option<Arc<dyn ClientCertVerifier>>,
+    /// The names of all these authorities. Some clients show only a certificate that comes from one of them.
+    pub(super) hints: Vec<DistinguishedName>,
+    /// Whether a client without a trusted certificate is refused.
+    pub(super) is_strict: bool,
     pub(super) rules: Arc<Rules>,
+}
+
+impl OfClients {
+    /// What is known of the certificate of a client whose handshake is over.
+    pub(super) fn judge(&self, own: &CertificateDer<'_>, issuers: &[CertificateDer<'_>]) -> Shown {
+        let is_signed = |by: &Arc<dyn ClientCertVerifier>| {
+            by.verify_client_cert(own, issuers, UnixTime::now()).is_ok()
+                && self.rules.check(own, issuers).is_ok()
+        };
+        Shown {
+            certificate: Bytes::copy_from_slice(own),
+            is_trusted: self.is_strict || is_signed(&self.signed),
+            is_of_proxy: self.proxies.as_ref().is_some_and(is_signed),
+        }
+    }
 }
 
 impl ClientCertVerifier for OfClients {
     fn client_auth_mandatory(&self) -> bool {
-        self.signed.client_auth_mandatory()
+        self.is_strict
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.signed.root_hint_subjects()
+        &self.hints
     }
 
     fn verify_client_cert(
@@ -118,6 +182,9 @@ impl ClientCertVerifier for OfClients {
         issuers: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
+        if !self.is_strict {
+            return Ok(ClientCertVerified::assertion());
+        }
         let verified = self.signed.verify_client_cert(shown, issuers, now)?;
         self.rules.check(shown, issuers)?;
         Ok(verified)

@@ -120,6 +120,8 @@ pub struct Create {
     pub fragment: bool,
     /// The reader is inside the node: it gets records, not bytes for a socket.
     pub is_inside: bool,
+    /// The client may not see the keys. The hub refuses it, so that the answer has its place among the others.
+    pub is_hidden: bool,
 }
 
 impl Create {
@@ -136,6 +138,7 @@ impl Create {
             with_previous: false,
             fragment: false,
             is_inside: false,
+            is_hidden: false,
         }
     }
 

@@ -84,6 +84,8 @@ pub enum Refused {
     TooMany,
     /// The client may not read all of the keys.
     Denied(Denial),
+    /// The range has keys of the resource API, and the client may not see those.
+    Hidden,
 }
 
 /// Why the hub ended a stream.

@@ -190,7 +190,7 @@ fn a_transaction_with_many_levels_does_not_hold_up_others() {
 
 #[tokio::test]
 async fn a_transaction_that_reads_too_many_keys_is_refused() {
-    let api = Api::start();
+    let api = Api::start_with(&["--guard-registry=false".to_owned()]);
     let client: Client = client::raw::connect(api.etcd.clone()).await.unwrap();
     let put = |number: usize| {
         let put = PutRequest {

@@ -21,17 +21,17 @@ const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Three members with the API on plain HTTP.
-struct Cluster {
-    nodes: Vec<Option<Node>>,
+pub(crate) struct Cluster {
+    pub(crate) nodes: Vec<Option<Node>>,
     /// The endpoints for etcd clients; they change with each restart.
     etcd: Vec<String>,
-    apis: Vec<String>,
+    pub(crate) apis: Vec<String>,
     flags: Vec<Vec<String>>,
     folder: TempDir,
 }
 
 impl Cluster {
-    fn start() -> Self {
+    pub(crate) fn start() -> Self {
         let folder = TempDir::new().unwrap();
         let peers = NAMES.map(|_| format!("http://127.0.0.1:{}", node::free_port()));
         let apis: Vec<String> = NAMES
@@ -105,7 +105,7 @@ impl Cluster {
     }
 
     /// The running member that leads.
-    fn leader(&self) -> usize {
+    pub(crate) fn leader(&self) -> usize {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
@@ -164,7 +164,7 @@ impl Cluster {
     }
 }
 
-fn until(what: &str, mut is_so: impl FnMut() -> bool) {
+pub(crate) fn until(what: &str, mut is_so: impl FnMut() -> bool) {
     let deadline = Instant::now() + PATIENCE;
     while !is_so() {
         assert!(Instant::now() < deadline, "not {what}");

@@ -1,25 +1,15 @@
 //! Custom objects whose versions are converted by a webhook.
 
-use std::convert::Infallible;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full};
-use hyper::body::Incoming;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
-use server::tls::{Identity, Settings, Tls};
-use tempfile::TempDir;
-use tokio::runtime::Runtime;
 
 use super::shared::Api;
 use super::wire::{MERGE, delete, get, patch, post, put};
-use crate::node::certificates::Authority;
+use crate::hook::Hook;
 
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 const DEFINITION: &str =
@@ -38,12 +28,12 @@ enum Mood {
 }
 
 /// What the service of a webhook shares with the test.
-struct Hook {
+struct State {
     mood: Mutex<Mood>,
     requests: AtomicUsize,
 }
 
-impl Hook {
+impl State {
     fn answer(&self, review: &Value) -> Value {
         self.requests.fetch_add(1, Ordering::Relaxed);
         let request = &review["request"];
@@ -85,49 +75,27 @@ fn convert(object: &mut Value, wanted: &str) {
 
 /// A webhook that runs.
 struct Webhook {
-    port: u16,
-    hook: Arc<Hook>,
-    runtime: Runtime,
-    folder: TempDir,
+    hook: Hook,
+    state: Arc<State>,
 }
 
 impl Webhook {
     fn start() -> Self {
-        let folder = TempDir::new().unwrap();
-        let authority = Authority::new(folder.path(), "ca");
-        authority.issue("hook", &["127.0.0.1"]);
-        let settings = Settings {
-            identity: Some(Identity {
-                certificate: authority.file("hook.crt").into(),
-                key: authority.file("hook.key").into(),
-            }),
-            ..Settings::default()
-        };
-        let tls = Tls::open(settings).unwrap();
-        let hook = Arc::new(Hook {
+        let state = Arc::new(State {
             mood: Mutex::new(Mood::Honest),
             requests: AtomicUsize::new(0),
         });
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let port = listener.local_addr().unwrap().port();
-        listener.set_nonblocking(true).unwrap();
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(1)
-            .enable_all()
-            .build()
-            .unwrap();
-        runtime.spawn(serve(listener, tls, hook.clone()));
-        Self {
-            port,
-            hook,
-            runtime,
-            folder,
-        }
+        let shared = state.clone();
+        let hook = Hook::start(move |_, path, review| {
+            assert_eq!(path, "/convert?timeout=30s");
+            shared.answer(review)
+        });
+        Self { hook, state }
     }
 
     /// The definition of doors, which are stored in version 1.
     fn definition(&self) -> Value {
-        let certificate = std::fs::read(self.folder.path().join("ca.crt")).unwrap();
+        let certificate = self.hook.authority();
         let version = |name: &str, colour: &str| {
             let mut fields = json!({ "size": { "type": "integer" } });
             fields[colour] = json!({ "type": "string" });
@@ -148,7 +116,7 @@ impl Webhook {
                 "conversion": { "strategy": "Webhook", "webhook": {
                     "conversionReviewVersions": ["v1"],
                     "clientConfig": {
-                        "url": format!("https://127.0.0.1:{}/convert", self.port),
+                        "url": format!("{}/convert", self.hook.url),
                         "caBundle": STANDARD.encode(certificate),
                     },
                 } },
@@ -157,35 +125,11 @@ impl Webhook {
     }
 
     fn requests(&self) -> usize {
-        self.hook.requests.load(Ordering::Relaxed)
+        self.state.requests.load(Ordering::Relaxed)
     }
 
     fn behave(&self, mood: Mood) {
-        *self.hook.mood.lock().unwrap() = mood;
-    }
-}
-
-async fn serve(listener: std::net::TcpListener, tls: Arc<Tls>, hook: Arc<Hook>) {
-    let listener = tokio::net::TcpListener::from_std(listener).unwrap();
-    loop {
-        let (stream, _) = listener.accept().await.unwrap();
-        let (tls, hook) = (tls.clone(), hook.clone());
-        tokio::spawn(async move {
-            let secured = tls.accept(stream).await.unwrap();
-            let answer = service_fn(|request: http::Request<Incoming>| {
-                let hook = hook.clone();
-                async move {
-                    assert_eq!(request.uri(), "/convert?timeout=30s");
-                    let body = request.into_body().collect().await.unwrap().to_bytes();
-                    let answer = hook.answer(&serde_json::from_slice(&body).unwrap());
-                    let body = Full::new(Bytes::from(answer.to_string()));
-                    Ok::<_, Infallible>(http::Response::new(body))
-                }
-            });
-            let stream = TokioIo::new(secured.stream);
-            // The node may go away at any time.
-            let _ = http1::Builder::new().serve_connection(stream, answer).await;
-        });
+        *self.state.mood.lock().unwrap() = mood;
     }
 }
 
@@ -302,8 +246,8 @@ fn without_its_webhook_a_kind_is_only_served_as_it_is_stored() {
     let api = start(&webhook);
     // A connection that is kept must not hide that the webhook is gone.
     api.read(&format!("{V2}/a"));
-    let port = webhook.port;
-    webhook.runtime.shutdown_background();
+    let port = webhook.hook.url.rsplit_once(':').unwrap().1.to_owned();
+    drop(webhook);
     let refusal = |version: &str| {
         format!(
             "conversion webhook for example.com/{version}, Kind=Door failed: Post \

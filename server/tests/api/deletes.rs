@@ -449,7 +449,7 @@ fn events_that_are_written_in_the_same_minute_share_a_lease() {
     }
     let (from, to) = ("/registry/events/leases/", "/registry/events/leases0");
     let range = json!({ "key": STANDARD.encode(from), "range_end": STANDARD.encode(to) });
-    let found = http::post(&api.etcd, "/v3/kv/range", &range.to_string());
+    let found = http::post(&api.etcd_as_admin(), "/v3/kv/range", &range.to_string());
     let found: Value = serde_json::from_str(&found.body).unwrap();
     let found = found["kvs"].as_array().unwrap();
     let leases: HashSet<&str> = found.iter().filter_map(|kv| kv["lease"].as_str()).collect();
@@ -467,7 +467,11 @@ fn clients_of_etcd_cannot_end_an_event_by_its_lease() {
     });
     api.create(events, &event);
     let ask = |call: &str, request: &Value| {
-        http::post(&api.etcd, &format!("/v3/{call}"), &request.to_string())
+        http::post(
+            &api.etcd_as_admin(),
+            &format!("/v3/{call}"),
+            &request.to_string(),
+        )
     };
     let key = STANDARD.encode("/registry/events/default/leased");
     let found = ask("kv/range", &json!({ "key": key }));

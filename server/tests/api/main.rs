@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
+mod access;
 mod binary;
 mod bodies;
 mod busy;
@@ -15,6 +16,7 @@ mod documents;
 mod errors;
 mod face;
 mod fuzz;
+mod hook;
 mod kubectl;
 mod manifests;
 mod mutate;

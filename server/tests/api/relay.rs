@@ -11,6 +11,15 @@ use tokio_rustls::TlsConnector;
 
 /// Opens the port, and returns its address. It trusts `ca.crt` of the folder, and shows the certificate of `user` from there.
 pub(crate) fn open(target: &str, folder: &Path, user: Option<&str>) -> String {
+    open_for(b"http/1.1", target, folder, user)
+}
+
+/// The same for etcd's clients, as the API's first user.
+pub(crate) fn open_for_grpc(target: &str, folder: &Path) -> String {
+    open_for(b"h2", target, folder, Some("admin"))
+}
+
+fn open_for(protocol: &[u8], target: &str, folder: &Path, user: Option<&str>) -> String {
     let certificate =
         |name: &str| CertificateDer::from_pem_file(folder.join(format!("{name}.crt"))).unwrap();
     let mut roots = RootCertStore::empty();
@@ -21,7 +30,7 @@ pub(crate) fn open(target: &str, folder: &Path, user: Option<&str>) -> String {
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_root_certificates(roots);
-    let config = match user {
+    let mut config = match user {
         Some(name) => {
             let key = PrivateKeyDer::from_pem_file(folder.join(format!("{name}.key"))).unwrap();
             config
@@ -30,6 +39,7 @@ pub(crate) fn open(target: &str, folder: &Path, user: Option<&str>) -> String {
         }
         None => config.with_no_client_auth(),
     };
+    config.alpn_protocols = vec![protocol.to_vec()];
     let (connector, target) = (TlsConnector::from(Arc::new(config)), target.to_owned());
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

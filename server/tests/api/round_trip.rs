@@ -204,7 +204,10 @@ fn objects_are_stored_as_json_under_the_same_keys_as_by_kube_apiserver() {
     }
     let stored = api.stored("/registry/");
     assert!(stored.len() > Manifest::all("stored").len());
-    for (key, value) in &stored {
+    for (key, value) in stored
+        .iter()
+        .filter(|(key, _)| key != "/registry/holdfast/signing-key")
+    {
         // Keys under `/registry/ranges/` hold no API objects.
         let object: Value = match serde_json::from_slice(value) {
             Ok(object) => object,

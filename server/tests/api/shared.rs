@@ -1,5 +1,6 @@
 //! One node for all tests that run at the same time, with some objects in it that nobody changes.
 
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, Weak};
 
 use serde_json::{Value, json};
@@ -7,6 +8,7 @@ use tempfile::TempDir;
 
 use super::wire::{self, Answer, Connection, Event, Request, Watch};
 use crate::node::{self, Node};
+use crate::relay;
 
 pub(crate) const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 pub(crate) const PODS: &str = "/api/v1/namespaces/default/pods";
@@ -17,6 +19,8 @@ pub(crate) const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/default
 /// A node with the API on plain HTTP. It ends with the last test that uses it.
 pub(crate) struct Api {
     pub(crate) endpoint: String,
+    /// The same API with TLS.
+    pub(crate) secure: String,
     /// The endpoint for etcd clients.
     pub(crate) etcd: String,
     pub(crate) node: Mutex<Node>,
@@ -41,26 +45,52 @@ impl Api {
 
     /// Starts a node for one test alone.
     pub(crate) fn start() -> Self {
-        Self::start_in(TempDir::new().unwrap())
+        Self::start_with(&[])
+    }
+
+    pub(crate) fn start_with(flags: &[String]) -> Self {
+        Self::start_in(TempDir::new().unwrap(), flags)
     }
 
     /// Kills the node, and starts it again with its data.
     pub(crate) fn restart(self) -> Self {
-        self.node.into_inner().unwrap().kill();
-        Self::start_in(self.folder)
+        self.restart_with(&[])
     }
 
-    fn start_in(folder: TempDir) -> Self {
-        let endpoint = format!("127.0.0.1:{}", node::free_port());
-        let flag = format!("--listen-api-urls=http://{endpoint}");
-        let node = Node::start_with(folder.path(), &[&flag]);
+    pub(crate) fn restart_with(self, flags: &[String]) -> Self {
+        self.node.into_inner().unwrap().kill();
+        Self::start_in(self.folder, flags)
+    }
+
+    /// The folder with its certificates.
+    pub(crate) fn pki(&self) -> PathBuf {
+        self.folder.path().join("pki")
+    }
+
+    /// The flags with which etcdctl may read objects.
+    pub(crate) fn etcdctl_flags(&self) -> Vec<String> {
+        etcdctl_flags(&self.etcd, &self.pki())
+    }
+
+    /// A plain port that leads to etcd's JSON gateway, where it may read objects.
+    pub(crate) fn etcd_as_admin(&self) -> String {
+        relay::open(&self.etcd, &self.pki(), Some("admin"))
+    }
+
+    fn start_in(folder: TempDir, flags: &[String]) -> Self {
+        let [endpoint, secure] = [(); 2].map(|()| format!("127.0.0.1:{}", node::free_port()));
+        let urls = format!("--listen-api-urls=http://{endpoint},https://{secure}");
+        let flags: Vec<&str> = flags.iter().chain([&urls]).map(String::as_str).collect();
+        let node = Node::start_with(folder.path(), &flags);
         let api = Self {
             endpoint,
+            secure,
             etcd: node.endpoint.clone(),
             node: Mutex::new(node),
             folder,
         };
-        api.wait_for("/api/v1/namespaces/default/serviceaccounts/default");
+        api.wait_for("/readyz");
+        api.wait_for("/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes");
         api
     }
 
@@ -125,11 +155,12 @@ impl Api {
 
     /// What the store holds under a prefix, as etcd's clients see it.
     pub(crate) fn stored(&self, prefix: &str) -> Vec<(String, Vec<u8>)> {
+        let port = relay::open_for_grpc(&self.etcd, &self.pki());
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build();
         runtime.unwrap().block_on(async {
-            let client = client::raw::connect(self.etcd.clone()).await.unwrap();
+            let client = client::raw::connect(port).await.unwrap();
             let found = client.list(client::Keys::prefix(prefix)).await.unwrap();
             let found = found.kvs.into_iter();
             found
@@ -142,6 +173,20 @@ impl Api {
                 .collect()
         })
     }
+}
+
+/// The flags with which etcdctl shows the certificate of the API's first user.
+pub(crate) fn etcdctl_flags(endpoint: &str, pki: &Path) -> Vec<String> {
+    let files = [
+        ("cacert", "ca.crt"),
+        ("cert", "admin.crt"),
+        ("key", "admin.key"),
+    ];
+    let files = files.map(|(flag, file)| format!("--{flag}={}", pki.join(file).display()));
+    [format!("--endpoints=https://{endpoint}")]
+        .into_iter()
+        .chain(files)
+        .collect()
 }
 
 /// A config map.

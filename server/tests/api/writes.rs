@@ -36,10 +36,6 @@ rules! {
         => 422 "Invalid" "CreateOptions.meta.k8s.io \"\" is invalid: fieldManager: Too long: may not be more than 128 bytes";
     an_apply_must_name_its_kind: patch("application/apply-patch+yaml", format!("{THERE}?fieldManager=a&force=true"), "{}")
         => 400 "BadRequest" "invalid object type: /, Kind=";
-    tokens_of_service_accounts_are_not_built_yet:
-        post("/api/v1/namespaces/default/serviceaccounts/default/token", &json!({}))
-        => 405 "MethodNotAllowed" "tokens of service accounts (kubectl create token) are not built yet; use the client \
-            certificate of `holdfast kubeconfig`";
     only_an_apply_is_forced: patch(MERGE, format!("{THERE}?force=true"), "{}")
         => 422 "Invalid" "PatchOptions.meta.k8s.io \"\" is invalid: force: Forbidden: may not be specified for non-apply patch";
 
@@ -150,14 +146,14 @@ fn a_strict_patch_with_unknown_or_duplicate_fields_is_refused() {
 #[test]
 fn an_object_without_effect_is_accepted_with_a_warning() {
     let api = Api::shared();
-    let role = json!({ "metadata": { "name": "readers" }, "rules": [] });
-    let path = "/apis/rbac.authorization.k8s.io/v1/clusterroles";
-    let answer = api.send(&post(path, &role));
+    let hooks = json!({ "metadata": { "name": "readers" } });
+    let path = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations";
+    let answer = api.send(&post(path, &hooks));
     answer.ok(201);
     assert_eq!(
         answer.warnings(),
         [
-            r#"299 - "ClusterRole has no effect yet: everyone with a client certificate may do everything""#
+            r#"299 - "ValidatingWebhookConfiguration has no effect yet: no policy is enforced and no webhook is called""#
         ]
     );
     assert!(

@@ -68,6 +68,14 @@ impl Authority {
         self.write(&format!("{name}.crt"), certificate.pem().as_bytes());
     }
 
+    /// Writes its own key to `<name>.key`, for programs that sign.
+    pub(crate) fn write_key(&self, name: &str) {
+        self.write(
+            &format!("{name}.key"),
+            self.issuer.key().serialize_pem().as_bytes(),
+        );
+    }
+
     /// Writes a list of revoked certificates, in the only form that etcd reads.
     pub(crate) fn revoke(&self, list: &str, names: &[&str]) {
         let revoked = |name: &&str| RevokedCertParams {

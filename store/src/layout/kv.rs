@@ -93,21 +93,42 @@ pub fn unescape(escaped: &[u8]) -> Result<Vec<u8>, StoreError> {
     Ok(key)
 }
 
-/// In the first byte of a `kv` value: a time follows.
+/// In the first byte of a `kv` value: a time follows, and the name of a user follows.
 const TIMED: u8 = 2;
+const SIGNED: u8 = 4;
 
-/// Appends the `kv` value of a version whose time is not known.
-pub fn put_kv_value(out: &mut Vec<u8>, op: Op, sub: u32, record: &Record) {
-    put_timed_kv_value(out, op, 0, sub, record);
+/// When a version was written, and by whom.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Stamp<'a> {
+    /// In milliseconds since 1970; 0 if it is not known.
+    pub time_ms: u64,
+    /// The name of the user; empty if it is not known.
+    pub author: &'a str,
 }
 
-/// Appends the `kv` value of a version that was written at a time, in milliseconds since 1970; 0: not known.
-pub fn put_timed_kv_value(out: &mut Vec<u8>, op: Op, time_ms: u64, sub: u32, record: &Record) {
-    if time_ms == 0 {
-        out.push(op as u8);
-    } else {
-        out.push(op as u8 | TIMED);
-        varint::put(out, time_ms);
+/// Appends the `kv` value of a version without a stamp.
+pub fn put_kv_value(out: &mut Vec<u8>, op: Op, sub: u32, record: &Record) {
+    put_stamped_kv_value(out, op, Stamp::default(), sub, record);
+}
+
+/// Appends the `kv` value of a version.
+pub fn put_stamped_kv_value(
+    out: &mut Vec<u8>,
+    op: Op,
+    stamp: Stamp<'_>,
+    sub: u32,
+    record: &Record,
+) {
+    let first = out.len();
+    out.push(op as u8);
+    if stamp.time_ms != 0 {
+        out[first] |= TIMED;
+        varint::put(out, stamp.time_ms);
+    }
+    if !stamp.author.is_empty() {
+        out[first] |= SIGNED;
+        varint::put(out, stamp.author.len() as u64);
+        out.extend_from_slice(stamp.author.as_bytes());
     }
     varint::put(out, u64::from(sub));
     out.extend_from_slice(record.encoded());
@@ -115,24 +136,36 @@ pub fn put_timed_kv_value(out: &mut Vec<u8>, op: Op, time_ms: u64, sub: u32, rec
 
 /// Reads from a `kv` value what the version does to its key.
 pub fn kv_op(stored: &[u8]) -> Result<Op, StoreError> {
-    let op = stored.first().and_then(|op| Op::from_byte(op & !TIMED));
+    let op = stored
+        .first()
+        .and_then(|op| Op::from_byte(op & !(TIMED | SIGNED)));
     op.ok_or_else(|| StoreError::damaged("a version in family kv has an unknown type"))
 }
 
-/// Takes the first byte of a `kv` value and the time behind it, 0 if there is none.
-fn take_time(rest: &mut &[u8]) -> Option<u64> {
-    let (&op, tail) = rest.split_first()?;
-    *rest = tail;
-    if op & TIMED == 0 {
-        return Some(0);
-    }
-    varint::take(rest)
+/// Takes the first byte of a `kv` value, and the time and the author behind it.
+fn take_stamp<'a>(rest: &mut &'a [u8]) -> Option<(u64, &'a [u8])> {
+    let op = *rest.split_off_first()?;
+    let mut number = |flag: u8| {
+        if op & flag == 0 {
+            Some(0)
+        } else {
+            varint::take(rest)
+        }
+    };
+    let (time_ms, length) = (number(TIMED)?, number(SIGNED)?);
+    Some((time_ms, rest.split_off(..usize::try_from(length).ok()?)?))
 }
 
-/// When a version was written, in milliseconds since 1970, by its `kv` value; 0 if that is not known.
-pub fn kv_time(stored: &[u8]) -> Result<u64, StoreError> {
-    take_time(&mut &*stored).ok_or_else(|| {
-        StoreError::damaged("a version in family kv has no time where one should be")
+/// The stamp of a version, by its `kv` value.
+pub fn kv_stamp(stored: &[u8]) -> Result<Stamp<'_>, StoreError> {
+    let stamp = take_stamp(&mut &*stored).and_then(|(time_ms, author)| {
+        Some(Stamp {
+            time_ms,
+            author: std::str::from_utf8(author).ok()?,
+        })
+    });
+    stamp.ok_or_else(|| {
+        StoreError::damaged("a version in family kv has no time or no author where one should be")
     })
 }
 
@@ -146,7 +179,7 @@ pub fn kv_value(stored: &[u8]) -> Result<(Op, u32, Record), StoreError> {
 pub fn kv_parts(stored: &[u8]) -> Result<(Op, u32, &[u8]), StoreError> {
     let op = kv_op(stored)?;
     let mut rest = stored;
-    let sub = take_time(&mut rest).and_then(|_| varint::take(&mut rest));
+    let sub = take_stamp(&mut rest).and_then(|_| varint::take(&mut rest));
     let sub = sub.and_then(|sub| u32::try_from(sub).ok());
     let sub =
         sub.ok_or_else(|| StoreError::damaged("a version in family kv has no sub-revision"))?;
@@ -274,13 +307,21 @@ mod tests {
             put_kv_value(&mut stored, op, sub, &record);
             assert_eq!(kv_op(&stored).unwrap(), op);
             assert_eq!(kv_value(&stored).unwrap(), (op, sub, record.clone()));
-            assert_eq!(kv_time(&stored).unwrap(), 0);
+            assert_eq!(kv_stamp(&stored).unwrap(), Stamp::default());
+            let stamp = Stamp {
+                time_ms: 1_766_300_000_000,
+                author: "alice",
+            };
             let mut timed = Vec::new();
-            put_timed_kv_value(&mut timed, op, 1_766_300_000_000, sub, &record);
+            put_stamped_kv_value(&mut timed, op, stamp, sub, &record);
             assert_eq!(kv_value(&timed).unwrap(), (op, sub, record));
-            assert_eq!(kv_time(&timed).unwrap(), 1_766_300_000_000);
+            assert_eq!(kv_stamp(&timed).unwrap(), stamp);
         }
         assert!(kv_value(&[]).is_err() && kv_value(&[4, 0, 0x0a]).is_err());
-        assert!(kv_value(&[2, 0x80]).is_err() && kv_time(&[2, 0x80]).is_err());
+        assert!(
+            kv_value(&[2, 0x80]).is_err()
+                && kv_stamp(&[2, 0x80]).is_err()
+                && kv_stamp(&[4, 2, b'a']).is_err()
+        );
     }
 }

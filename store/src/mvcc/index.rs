@@ -72,6 +72,12 @@ impl Index {
         self.len == 0
     }
 
+    /// The revisions at which a key was created and last changed. None if there is no such key.
+    pub fn revisions(&self, key: &[u8]) -> Option<(i64, i64)> {
+        let tags = self.get(key)?.tags();
+        Some((tags.create_revision, tags.mod_revision))
+    }
+
     pub(crate) fn get(&self, key: &[u8]) -> Option<&Tip> {
         let mut node = self.root.as_ref()?;
         loop {

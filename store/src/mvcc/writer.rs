@@ -16,7 +16,7 @@ use crate::answer::{Answer, Refusal};
 use crate::auth::{Auth, Caller, Denial, Edit, LoginChange, has_no_password};
 use crate::engine::{Batch, Family, StateEngine};
 use crate::history::{Change, ChangeSet, Previous};
-use crate::layout::{self, AuthItem, Op};
+use crate::layout::{self, AuthItem, Op, Stamp};
 use crate::leases::{LeaseChange, Leases};
 use crate::level;
 use crate::members::Members;
@@ -47,6 +47,8 @@ pub(crate) struct Writer<'a> {
     /// The leader's time when the current entry was proposed, in milliseconds since 1970; 0 if the level does not allow it
     /// to be kept.
     pub(crate) time_ms: u64,
+    /// The user of the current command; empty if there is none, or if the level does not allow it to be kept.
+    pub(crate) author: String,
     /// Changes of the current command; they become one revision.
     pub(crate) changes: Vec<Change>,
     /// The former tips of those changes, in their order, while the command may have to be taken back.
@@ -146,7 +148,11 @@ impl Writer<'_> {
         if let Some((record, tags)) = written {
             self.leases
                 .moved(key, tags.map_or(0, |tags| tags.lease), record.lease());
-            put_version(batch, Op::Put, self.time_ms, sub(changes.len()), &record);
+            let stamp = Stamp {
+                time_ms: self.time_ms,
+                author: &self.author,
+            };
+            put_version(batch, Op::Put, stamp, sub(changes.len()), &record);
             let previous = tags
                 .map(|tags| Previous::new(&tags, former.as_ref().and_then(Tip::record).cloned()));
             changes.push(Change {
@@ -273,7 +279,11 @@ impl Writer<'_> {
         }
         self.leases.moved(key, former.tags().lease, 0);
         let sub = sub(self.changes.len());
-        put_version(self.batch, Op::Delete, self.time_ms, sub, &record);
+        let stamp = Stamp {
+            time_ms: self.time_ms,
+            author: &self.author,
+        };
+        put_version(self.batch, Op::Delete, stamp, sub, &record);
         let previous = Some(Previous::new(&former.tags(), former.record().cloned()));
         self.changes.push(Change {
             record,
@@ -310,7 +320,11 @@ impl Writer<'_> {
         if !self.may_have_superseded() {
             return;
         }
-        let (batch, changes, time_ms) = (&mut *self.batch, &mut self.changes, self.time_ms);
+        let stamp = Stamp {
+            time_ms: self.time_ms,
+            author: &self.author,
+        };
+        let (batch, changes) = (&mut *self.batch, &mut self.changes);
         let mut places: Vec<usize> = (0..changes.len()).collect();
         let key = |place: usize| changes[place].record.key();
         places.sort_unstable_by(|&left, &right| key(left).cmp(key(right)).then(left.cmp(&right)));
@@ -321,7 +335,7 @@ impl Writer<'_> {
         for write in writes {
             let before = changes[write[0]].previous.clone();
             for pair in write.windows(2) {
-                put_superseded(batch, time_ms, pair[0], &changes[pair[0]]);
+                put_superseded(batch, stamp, pair[0], &changes[pair[0]]);
                 let change = &mut changes[pair[1]];
                 change.previous = before.clone().filter(|_| !creates(change));
             }
@@ -361,7 +375,7 @@ fn sub(place: usize) -> u32 {
     u32::try_from(place).expect("a request of bounded size does not make 2^32 changes")
 }
 
-fn put_superseded(batch: &mut Batch, time_ms: u64, place: usize, change: &Change) {
+fn put_superseded(batch: &mut Batch, stamp: Stamp<'_>, place: usize, change: &Change) {
     let (record, sub) = (&change.record, sub(place));
     let op = if change.is_delete {
         Op::Delete
@@ -372,16 +386,16 @@ fn put_superseded(batch: &mut Batch, time_ms: u64, place: usize, change: &Change
     batch.put(
         Family::Kv,
         |out| layout::put_superseded_kv_key(out, key, revision, sub),
-        |out| layout::put_timed_kv_value(out, op, time_ms, sub, record),
+        |out| layout::put_stamped_kv_value(out, op, stamp, sub, record),
     );
 }
 
-fn put_version(batch: &mut Batch, op: Op, time_ms: u64, sub: u32, record: &Record) {
+fn put_version(batch: &mut Batch, op: Op, stamp: Stamp<'_>, sub: u32, record: &Record) {
     let (key, revision) = (record.key(), record.mod_revision());
     batch.put(
         Family::Kv,
         |out| layout::put_kv_key(out, key, revision),
-        |out| layout::put_timed_kv_value(out, op, time_ms, sub, record),
+        |out| layout::put_stamped_kv_value(out, op, stamp, sub, record),
     );
     batch.put(
         Family::Log,

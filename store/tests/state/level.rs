@@ -47,7 +47,7 @@ fn seen_by_old_versions(engine: &MemoryEngine) -> (Vec<u8>, Vec<u64>) {
         .unwrap();
     engine
         .scan(Family::Kv, &[], None, &mut |_, value, _| {
-            times.push(layout::kv_time(value).unwrap());
+            times.push(layout::kv_stamp(value).unwrap().time_ms);
             Step::Next
         })
         .unwrap();

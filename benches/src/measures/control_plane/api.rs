@@ -28,6 +28,8 @@ pub(super) struct Call {
     pub(super) path: String,
     pub(super) accept: &'static str,
     pub(super) body: Bytes,
+    /// The value of the header `authorization`.
+    pub(super) token: Option<http::HeaderValue>,
 }
 
 impl Call {
@@ -37,6 +39,7 @@ impl Call {
             path: path.into(),
             accept: "application/json",
             body: Bytes::new(),
+            token: None,
         }
     }
 
@@ -48,18 +51,21 @@ impl Call {
         }
     }
 
-    async fn send(self, endpoint: Endpoint, channel: &mut Channel) -> Result<Vec<u8>> {
+    pub(super) async fn send(self, endpoint: Endpoint, channel: &mut Channel) -> Result<Vec<u8>> {
         let media = if self.method == Method::PATCH {
             "application/apply-patch+yaml"
         } else {
             "application/json"
         };
-        let head = Request::builder()
+        let mut head = Request::builder()
             .method(self.method)
             .uri(endpoint.url() + &self.path)
             .header("accept", self.accept)
             .header("content-type", media)
             .header("user-agent", "holdfast-bench");
+        if let Some(token) = self.token {
+            head = head.header("authorization", token);
+        }
         let mut body = channel.ask(head.body(())?, self.body).await?;
         let mut answer = Vec::new();
         while let Some(piece) = body.next().await? {
@@ -71,7 +77,7 @@ impl Call {
 
 /// A client that does one thing at a time.
 pub(super) struct Api {
-    endpoint: Endpoint,
+    pub(super) endpoint: Endpoint,
     runtime: Runtime,
     /// None before the first request, and after one that failed.
     channel: Option<Channel>,

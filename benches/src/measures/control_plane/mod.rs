@@ -1,6 +1,7 @@
 //! What a Kubernetes control plane costs: the real controllers and scheduler start pods on machines that run nothing, on
 //! Holdfast's resource API, and on the real kube-apiserver with the real etcd.
 
+pub(crate) mod access;
 mod api;
 pub(crate) mod objects;
 mod plane;

@@ -82,9 +82,13 @@ fn main(args: &Args) -> Result<()> {
 }
 
 /// Server CPU for one of many calls, in microseconds.
-fn cost(plane: &mut Plane, call: &dyn Fn(usize, u32, &str) -> Call) -> Result<f64> {
+pub(super) fn cost(
+    plane: &Plane,
+    api: &api::Api,
+    call: &dyn Fn(usize, u32, &str) -> Call,
+) -> Result<f64> {
     let before = plane.server_usage()?.cpu_seconds;
-    let count = plane.api.flood(call)?;
+    let count = api.flood(call)?;
     Ok((plane.server_usage()?.cpu_seconds - before) * 1e6 / f64::from(count))
 }
 
@@ -121,9 +125,12 @@ fn requests(plane: &mut Plane, rounds: u32, note: &mut dyn FnMut(&str, f64)) -> 
         }
     };
     for _ in 0..rounds {
-        note(APPLY, cost(plane, &deployment(Method::PATCH, "applied"))?);
-        let with = cost(plane, &deployment(Method::PUT, "owned"))?;
-        let without = cost(plane, &deployment(Method::PUT, "unowned"))?;
+        note(
+            APPLY,
+            cost(plane, &plane.api, &deployment(Method::PATCH, "applied"))?,
+        );
+        let with = cost(plane, &plane.api, &deployment(Method::PUT, "owned"))?;
+        let without = cost(plane, &plane.api, &deployment(Method::PUT, "unowned"))?;
         note(UPDATE, with);
         note(UNOWNED, without);
         note(OWNERS, (with / without - 1.0) * 100.0);
@@ -135,7 +142,7 @@ fn requests(plane: &mut Plane, rounds: u32, note: &mut dyn FnMut(&str, f64)) -> 
                 &ruled(client, number, version),
             ),
         };
-        note(RULES, cost(plane, &update)?);
+        note(RULES, cost(plane, &plane.api, &update)?);
     }
     Ok(())
 }

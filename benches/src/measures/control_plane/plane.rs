@@ -82,7 +82,7 @@ pub(super) struct Setup<'a> {
     args: &'a Args,
     /// For data and logs; each run removes it.
     folder: PathBuf,
-    certificates: Certificates,
+    pub(super) certificates: Certificates,
     programs: Programs,
     /// Requests a second of each client that limits itself. `None` starts no clients.
     qps: Option<u32>,

@@ -107,6 +107,19 @@ impl Fields {
     }
 }
 
+/// The terms of a selector for any kind: a field, whether it must be equal, and a value. Terms that cannot be read are left out.
+pub fn terms(text: &str) -> impl Iterator<Item = (&str, bool, String)> {
+    let terms = split(text).into_iter().take(MOST_TERMS);
+    terms.filter_map(|term| read_term("", term).ok())
+}
+
+/// The only value that such a selector allows for a field.
+pub fn required(text: &str, field: &str) -> Option<String> {
+    let found =
+        terms(text).find(|(one, is_equal, value)| *one == field && *is_equal && !value.is_empty());
+    found.map(|(.., value)| value)
+}
+
 impl Term {
     fn holds(&self, object: &Value) -> bool {
         let values = self.paths.iter().filter_map(|path| at(object, path));
@@ -190,6 +203,14 @@ fn read_term<'a>(selector: &str, term: &'a str) -> Result<(&'a str, bool, String
         (true, rest.strip_prefix("==").unwrap_or(&rest[1..]))
     };
     Ok((field, is_equal, unescape(value)?))
+}
+
+/// A value as a selector must have it.
+pub fn escaped(value: &str) -> String {
+    value
+        .replace('\\', "\\\\")
+        .replace(',', "\\,")
+        .replace('=', "\\=")
 }
 
 fn unescape(value: &str) -> Result<String, String> {

@@ -22,7 +22,7 @@ fn is_zero(time: i64) -> bool {
 }
 
 /// Seconds since 1970 of a time in RFC 3339; parts of a second do not count.
-pub(super) fn seconds(time: &str) -> Option<i64> {
+pub fn seconds(time: &str) -> Option<i64> {
     let bytes = time.as_bytes();
     // Up to here, all is at a fixed place: 2006-01-02T15:04:05.
     let (fixed, rest) = bytes.split_at_checked(19)?;

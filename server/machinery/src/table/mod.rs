@@ -24,6 +24,7 @@ use std::cell::OnceCell;
 
 use serde_json::{Map, Value, json};
 
+pub use self::age::seconds;
 pub use self::custom::custom_columns;
 use self::expression::{Context, Expression, List};
 use self::layout::{Layout, RowCondition, layout_of};

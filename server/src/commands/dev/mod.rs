@@ -23,6 +23,7 @@ use self::keys::Keys;
 use self::process::Process;
 use self::screen::Screen;
 use crate::channel::Dialer;
+use crate::config::Config;
 use crate::config::{DevOptions, DevRestartOptions, HOLDFAST_VERSION};
 use crate::resource::Pki;
 use crate::signals::Signals;
@@ -72,7 +73,11 @@ fn launch(options: &DevOptions) -> Result<ExitCode, Failure> {
     processes.iter().try_for_each(Process::check_ports)?;
     folder.begin()?;
     // Make them before the nodes start: otherwise each node would make its own.
-    let certificates = Pki::open(&folder.certificates(), &[]).and_then(|pki| pki.members());
+    let certificates = Pki::open(
+        &folder.certificates(),
+        &[Config::default().services.first().into()],
+    )
+    .and_then(|pki| pki.members());
     let dialer = certificates
         .and_then(Tls::open)
         .map(|tls| Dialer::new(Some(tls)))

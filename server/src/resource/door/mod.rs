@@ -1,5 +1,6 @@
-//! HTTP in and out: makes a [`Request`] of what a client sends, gives it a place, and hands it to its verb.
+//! HTTP in and out: makes a [`Request`] of what a client sends, gives it a seat, and hands it to its verb. `gate` comes first.
 
+mod gate;
 mod health;
 mod pages;
 
@@ -7,24 +8,28 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Method, Response};
-use http_body_util::{BodyExt, LengthLimitError, Limited};
+use futures_util::stream;
+use http::{HeaderValue, Response, StatusCode};
+use http_body_util::{BodyExt, LengthLimitError, Limited, StreamBody};
 use machinery::kind::Kind;
 use machinery::status::{Reason, Status};
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, SemaphorePermit};
 
+pub use self::gate::Door;
 pub(crate) use self::health::Furnished;
 
+use self::gate::Visit;
+use super::access::fairness::{self, Seat, Sort};
+use super::access::{Pass, reviews};
 use super::live::{Catalogue, documents};
 use super::reply::{self, Reply};
-use super::request::path::{Path, Query, Target};
+use super::request::path::{Path, Target};
 use super::request::{Request, negotiate, options};
-use super::who::User;
-use super::{Api, error, meta, reviews, strategy};
+use super::{Api, error, face, meta, strategy};
 use crate::etcd::offload::Wanted;
 use crate::etcd::{self, Body};
-use crate::listen::{Arriving, Broken, Peer, Serve};
+use crate::listen::{Arriving, Broken};
+use crate::metrics;
 use crate::node::CallError;
 
 /// The longest body that is read.
@@ -47,117 +52,142 @@ const LARGE_PATIENCE: Duration = Duration::from_secs(30);
 /// How often a request begins again because the definition of its kind has changed.
 const REDEFINED: usize = 5;
 
-/// The API, as its listener serves it. Without TLS, only this machine can connect, and everybody on it may do everything.
-pub struct Door(pub Arc<Api>);
-
-impl Serve for Door {
-    async fn respond(&self, peer: &Peer, request: http::Request<Arriving>) -> Response<Body> {
-        let is_open = !peer.is_secure;
-        let user = if is_open {
-            User::of_this_machine()
-        } else {
-            User::of_certificate(peer.certificate.as_deref())
-        };
-        let has_binary_errors = negotiate::takes_binary_errors(request.headers());
-        let answer = match pages::admit(&request, is_open) {
-            Ok(()) => self.0.answer(&Arc::new(user), request).await,
-            Err(refused) => Err(refused),
-        };
-        let mut response = answer.unwrap_or_else(|error| reply::status(&error, has_binary_errors));
-        reply::name_request(&mut response);
-        response
-    }
+/// The body of a request. It is read once, and only after its sender was let in.
+pub(crate) struct Sent {
+    arriving: Option<Arriving>,
+    whole: Bytes,
 }
 
 impl Api {
+    /// Answers a request that is allowed.
     async fn answer(
         self: &Arc<Self>,
-        user: &Arc<User>,
-        request: http::Request<Arriving>,
+        visit: &mut Visit<'_>,
+        pass: &Pass,
     ) -> Result<Response<Body>, Status> {
-        if let Some(answer) = self.face(user, &request).await {
-            return answer;
-        }
-        let uri = request.uri().clone();
-        let headers = request.headers();
-        let asked = Path::read(uri.path());
-        if !user.may_all() && !matches!(asked, Path::Version | Path::Health(_)) {
-            let verb = request.method().as_str().to_lowercase();
-            return Err(user.refuse(&verb, uri.path()));
-        }
-        if headers
-            .keys()
-            .any(|name| name.as_str().starts_with("impersonate-"))
-        {
-            let message = "impersonation (kubectl --as) is not built yet; nothing was done";
-            return Err(Status::new(Reason::Forbidden, message));
-        }
-        let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
-        let target = match asked {
+        let asked = visit.asked.clone();
+        let (query, headers) = (&asked.query, &asked.headers);
+        let target = match &asked.path {
             Path::Objects(target) => target,
             Path::Unknown => return Err(unknown()),
-            _ if !is_read => return Err(not_allowed()),
-            Path::Version => return Ok(documents::version()),
-            Path::Health(check) => {
-                let query = Query::read(uri.query());
-                return self.health(&check, &query).ok_or_else(unknown);
+            Path::Face(_) if !asked.is_read() => return Err(unknown()),
+            _ if !asked.is_read() => return Err(not_allowed()),
+            Path::Root if face::is_page(&asked) => return self.face("", query).await,
+            Path::Face(name) => {
+                let _seat = self
+                    .fairness
+                    .seat(&pass.user, visit.peer.address.ip(), Sort::Get, 0)
+                    .await?;
+                return self.face(name, query).await;
             }
+            Path::Version => return Ok(documents::version()),
+            Path::Health(check) => return self.health(check, query).ok_or_else(unknown),
+            Path::Metrics => {
+                let _seat = self
+                    .fairness
+                    .seat(&pass.user, visit.peer.address.ip(), Sort::List, 0)
+                    .await?;
+                let text = self.registry.node.metrics().render();
+                return Ok(reply::whole(
+                    StatusCode::OK,
+                    HeaderValue::from_static(metrics::CONTENT_TYPE),
+                    text.into(),
+                ));
+            }
+            Path::OpenId | Path::Keys => return self.openid(asked.path == Path::Keys),
             document => {
+                let _seat = self
+                    .fairness
+                    .seat(&pass.user, visit.peer.address.ip(), Sort::Get, 0)
+                    .await?;
                 let newest = self.live.newest(&self.registry).await;
                 // Without a leader, tell at least what this member knows.
                 let catalogue = newest.unwrap_or_else(|_| self.live.now());
-                let hash = Query::read(uri.query()).text("hash").to_owned();
-                let found = catalogue.documents.answer(&document, &hash, headers);
+                let found = catalogue
+                    .documents
+                    .answer(document, query.text("hash"), headers);
                 return found.ok_or_else(unknown);
             }
         };
-        let query = Query::read(uri.query());
-        let kind = match find(&self.live.now(), &target) {
+        let kind = match find(&self.live.now(), target) {
             Ok(kind) => kind,
             // It may be new.
-            Err(_) => find(&*self.live.newest(&self.registry).await?, &target)?,
+            Err(_) => find(&*self.live.newest(&self.registry).await?, target)?,
         };
-        let verb = target
-            .verb(request.method(), &query)
-            .ok_or_else(not_allowed)?;
-        let (head, body) = request.into_parts();
-        let wish = negotiate::wish(&head.headers, &kind, &target, &query, self.registry.now())?;
+        visit.is_of_kind = true;
+        // The verb that was allowed is the verb that is done.
+        let std::borrow::Cow::Borrowed(verb) = asked.verb else {
+            return Err(not_allowed());
+        };
         let request = Request {
-            user: user.clone(),
+            pass: pass.clone(),
             verb,
+            wish: negotiate::wish(headers, &kind, target, query, self.registry.now())?,
             kind,
-            target,
-            query,
-            wish,
-            headers: head.headers,
+            target: target.clone(),
+            query: query.clone(),
+            headers: headers.clone(),
             body: Bytes::new(),
         };
-        self.objects(request, body).await
+        self.objects(request, visit).await
+    }
+
+    /// Waits for the turn of a request for objects.
+    async fn seat(&self, request: &Request, visit: &Visit<'_>) -> Result<Seat<'_>, Status> {
+        let continues =
+            request.query.has("resourceVersion") && !request.query.has("sendInitialEvents");
+        let sort = match request.verb {
+            "get" => Sort::Get,
+            "watch" if continues => Sort::Get,
+            "list" | "watch" if visit.asked.action().name.is_empty() => Sort::List,
+            "list" | "watch" => Sort::Get,
+            _ => Sort::Write,
+        };
+        self.fairness
+            .seat(
+                &request.pass.user,
+                visit.peer.address.ip(),
+                sort,
+                request.body.len(),
+            )
+            .await
     }
 
     /// Carries out a request for objects.
     async fn objects(
         self: &Arc<Self>,
         mut request: Request,
-        body: Arriving,
+        visit: &mut Visit<'_>,
     ) -> Result<Response<Body>, Status> {
         check_offered(&request)?;
+        if NEEDS_NODE.contains(&request.target.subresource.as_str()) {
+            return Err(self.needs_node(&request).await);
+        }
         options::check(&request)?;
         if request.verb == "watch" {
+            // Administrators have no queue, so a limit would refuse some of many watches that begin at once.
+            let _seat = match request.pass.user.is_in(machinery::access::MASTERS) {
+                true => None,
+                false => Some(self.seat(&request, visit).await?),
+            };
             return self.watch(&request).await;
         }
-        let is_read = matches!(request.verb, "get" | "list");
-        // Read the body first: a slow client must not take the place of another request.
-        if !is_read {
-            request.body = read(body).await?;
+        // Read the body first: a slow client must not take the seat of another request.
+        if !visit.asked.is_read() {
+            if let Some(body) = visit.sent.arriving.take() {
+                visit.sent.whole = read(body).await?;
+            }
+            request.body = visit.sent.whole.clone();
         }
-        // Requests that may have to wait for a webhook do not take the places of others.
+        // Requests that may have to wait for a webhook do not take the seats of others.
         let webhook = self.registry.webhooks.of_kind(&request.kind);
-        let _permit = match &webhook {
-            Some(webhook) => take_place(&webhook.places)?,
-            None => self.admit(is_read)?,
+        let _seat = match &webhook {
+            Some(webhook) => fairness::take(&webhook.places)?,
+            None => self.seat(&request, visit).await?,
         };
+        visit.trail.sent(&request);
         let mut reply = self.fulfil_by_definition(&mut request).await?;
+        visit.trail.replied(&request, &reply);
         reply.warnings.extend(request.kind.deprecated.clone());
         if matches!(request.verb, "create" | "update" | "patch") {
             reply.warnings.extend(without_effect(&request.kind));
@@ -226,22 +256,68 @@ impl Api {
             ("get", "scale") => self.get_scale(request).await,
             ("get", _) => self.get(request).await,
             ("list", _) => self.list(request).await,
-            ("create", "") if reviews::is_review(request) => self.review(request),
+            ("create", "") if reviews::is_review(request) => Box::pin(self.review(request)).await,
+            ("create", "token") => Box::pin(self.give_token(request)).await,
             // The state of a write is large. In a box, it costs reads nothing.
             _ => Box::pin(self.change(request)).await,
         }
     }
 
-    pub(crate) fn admit(&self, is_read: bool) -> Result<SemaphorePermit<'_>, Status> {
-        take_place(if is_read { &self.reads } else { &self.writes })
+    /// The error for a request that only a kubelet could answer.
+    async fn needs_node(&self, request: &Request) -> Status {
+        if request.query.has("dryRun") {
+            return Status::bad_request("dryRun is not supported");
+        }
+        let found = self
+            .registry
+            .barrier()
+            .await
+            .and_then(|()| self.registry.look(&request.key()));
+        let message = format!(
+            "{}/{} is not served yet: Holdfast does not connect to kubelets, so kubectl logs, exec, attach and port-forward \
+             do not work",
+            request.kind.plural, request.target.subresource
+        );
+        match found {
+            Ok(Some(_)) => Status::new(Reason::MethodNotAllowed, message),
+            Ok(None) if request.kind.plural == "services" => Status::new(
+                Reason::ServiceUnavailable,
+                format!(
+                    "no endpoints available for service {:?}",
+                    request.target.name
+                ),
+            ),
+            Ok(None) => Status::not_found(request.about()),
+            Err(error) => error,
+        }
     }
-}
 
-fn take_place(room: &Semaphore) -> Result<SemaphorePermit<'_>, Status> {
-    room.try_acquire().map_err(|_| {
-        let message = "too many requests, please try again later";
-        Status::new(Reason::TooManyRequests, message).again_after(1)
-    })
+    /// Lets an answer that never ends go on only while its user has the right. Its audit trail ends with it.
+    fn while_allowed(
+        self: &Arc<Self>,
+        response: Response<Body>,
+        pass: Pass,
+        visit: &mut Visit<'_>,
+    ) -> Response<Body> {
+        visit.trail.started();
+        let state = (
+            self.clone(),
+            pass,
+            visit.asked.clone(),
+            std::mem::take(&mut visit.trail),
+        );
+        response.map(|body| {
+            let Body::Other(body) = body else { return body };
+            let frames = stream::unfold((body, state), |(mut body, mut state)| async move {
+                let frame = body.frame().await?;
+                let (api, pass, asked, _) = &mut state;
+                api.may_go_on(pass, asked)
+                    .await
+                    .then_some((frame, (body, state)))
+            });
+            Body::Other(Box::pin(StreamBody::new(frames)))
+        })
+    }
 }
 
 /// Whether an error means that the object did not fit, or that a webhook failed, so that nothing was written.
@@ -261,11 +337,6 @@ fn find(catalogue: &Catalogue, target: &Target) -> Result<Arc<Kind>, Status> {
     let kinds = &catalogue.kinds;
     let found = kinds.at(&target.group, &target.version, &target.plural);
     let kind = found.ok_or_else(unknown)?;
-    if (kind.plural.as_str(), target.subresource.as_str()) == ("serviceaccounts", "token") {
-        let message = "tokens of service accounts (kubectl create token) are not built yet; use the client \
-                       certificate of `holdfast kubeconfig`";
-        return Err(Status::new(Reason::MethodNotAllowed, message));
-    }
     let is_odd = if kind.namespaced {
         target.namespace.is_empty() && !target.name.is_empty()
     } else {
@@ -275,7 +346,7 @@ fn find(catalogue: &Catalogue, target: &Target) -> Result<Arc<Kind>, Status> {
     if !is_odd && !has_part && kind.custom.is_some() {
         return Err(Status::not_found(meta::about(kind, &target.name)));
     }
-    if is_odd || !has_part {
+    if is_odd || !has_part || target.goes_on && target.subresource != "proxy" {
         return Err(unknown());
     }
     Ok(kind.clone())
@@ -284,7 +355,7 @@ fn find(catalogue: &Catalogue, target: &Target) -> Result<Arc<Kind>, Status> {
 /// A warning for kinds that are stored, but have no effect yet.
 fn without_effect(kind: &Kind) -> Option<String> {
     let missing = match kind.group.as_str() {
-        "rbac.authorization.k8s.io" => "everyone with a client certificate may do everything",
+        "flowcontrol.apiserver.k8s.io" => "each user gets the same share of the server",
         "admissionregistration.k8s.io" => "no policy is enforced and no webhook is called",
         "apiregistration.k8s.io" => "no request is forwarded",
         _ => return None,
@@ -302,17 +373,16 @@ fn check_offered(request: &Request) -> Result<(), Status> {
         // Discovery names fewer verbs for a custom kind that is being deleted, but its objects can still be changed.
         None => kind.offers(verb) || kind.custom.is_some(),
     };
+    let fits_path = match *verb {
+        "create" => target.name.is_empty() == target.subresource.is_empty(),
+        "update" | "patch" => !target.name.is_empty(),
+        verb => !verb.is_empty(),
+    };
     if !is_offered
+        || !fits_path
         || kind.namespaced && target.namespace.is_empty() && !matches!(*verb, "list" | "watch")
     {
         return Err(not_allowed());
-    }
-    if NEEDS_NODE.contains(&target.subresource.as_str()) {
-        let message = format!(
-            "{}/{} is not served: this server stores objects, but runs nothing",
-            kind.plural, target.subresource
-        );
-        return Err(Status::new(Reason::MethodNotAllowed, message));
     }
     Ok(())
 }

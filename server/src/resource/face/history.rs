@@ -3,11 +3,12 @@
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use machinery::custom::in_place;
-use machinery::status::Status;
+use machinery::status::{Reason, Status};
 use serde_json::{Value, json};
 use store::Version;
 
 use super::keys::Owner;
+use crate::resource::access::who::accounts;
 use crate::resource::objects::stored;
 use crate::resource::request::path::Query;
 use crate::resource::{Api, error, meta};
@@ -23,6 +24,12 @@ impl Api {
         let key = query.text("key");
         if key.is_empty() {
             return Err(Status::bad_request("key: is missing"));
+        }
+        if key == accounts::KEY {
+            return Err(Status::new(
+                Reason::Forbidden,
+                "this key signs tokens, and is not shown",
+            ));
         }
         let limit = query
             .number("limit")
@@ -75,6 +82,9 @@ fn tell(version: &Version, owner: &Owner<'_>) -> Value {
     let mut told = json!({ "revision": fields.mod_revision, "type": what });
     if let Some(time) = meta::time_of_change(version.time_ms) {
         told["time"] = time.into();
+    }
+    if !version.author.is_empty() {
+        told["user"] = version.author.as_str().into();
     }
     if version.is_delete {
         return told;

@@ -12,17 +12,15 @@ mod members;
 
 use bytes::Bytes;
 use http::header::{ACCEPT, CONTENT_SECURITY_POLICY, HeaderName, VARY};
-use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
+use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use machinery::status::Status;
 use serde_json::Value;
 
 pub(crate) use self::keys::Keys;
-use self::members::Asked;
 use crate::channel::Dialer;
 use crate::etcd::Body;
-use crate::listen::Arriving;
-use crate::resource::request::path::Query;
-use crate::resource::who::User;
+use crate::resource::request::Asked;
+use crate::resource::request::path::{Path, Query};
 use crate::resource::{Api, reply, unknown};
 
 const PAGE: &str = include_str!("page.html");
@@ -46,7 +44,7 @@ const PROTECTION: [(HeaderName, &str); 3] = [
 
 /// What the page needs beside the store.
 pub(crate) struct Face {
-    asked: Asked,
+    asked: members::Asked,
     /// Connects to the client ports of other members.
     dialer: Dialer,
 }
@@ -54,67 +52,39 @@ pub(crate) struct Face {
 impl Face {
     pub(crate) fn new(dialer: Dialer) -> Self {
         Self {
-            asked: Asked::default(),
+            asked: members::Asked::default(),
             dialer,
         }
     }
 }
 
 impl Api {
-    /// Answers a request for the page or its data. `None` if the request is for something else.
-    pub(crate) async fn face(
-        &self,
-        user: &User,
-        request: &Request<Arriving>,
-    ) -> Option<Result<Response<Body>, Status>> {
-        let path = request.uri().path();
-        let is_page = path == "/" && wants_html(request.headers());
-        let name = if is_page {
-            ""
-        } else {
-            path.strip_prefix("/holdfast/")?
-        };
-        if !matches!(*request.method(), Method::GET | Method::HEAD) {
-            return Some(Err(unknown()));
-        }
-        let answer = if user.may_all() {
-            let query = Query::read(request.uri().query());
-            self.face_part(name, &query).await
-        } else if is_page {
-            let mut response = text("text/html; charset=utf-8", REFUSAL);
-            *response.status_mut() = StatusCode::FORBIDDEN;
-            Ok(response)
-        } else {
-            Err(user.refuse("get", path))
-        };
-        Some(answer.map(protect))
-    }
-
-    async fn face_part(&self, name: &str, query: &Query) -> Result<Response<Body>, Status> {
-        Ok(match name {
+    /// Answers a request for the page, whose name is empty, or for a part of it.
+    pub(crate) async fn face(&self, name: &str, query: &Query) -> Result<Response<Body>, Status> {
+        Ok(protect(match name {
             "" => text("text/html; charset=utf-8", PAGE),
             "page.css" => text("text/css; charset=utf-8", STYLE),
             "page.js" => text("text/javascript; charset=utf-8", SCRIPT),
             "changes" => self.changes(query),
-            "members" => {
-                let _permit = self.admit(true)?;
-                json(&self.members().await)
-            }
-            "counts" => {
-                let _permit = self.admit(true)?;
-                json(&self.counts()?)
-            }
-            "keys" => {
-                let _permit = self.admit(true)?;
-                json(&self.plain_keys(query)?)
-            }
-            "history" => {
-                let _permit = self.admit(true)?;
-                json(&self.history(query)?)
-            }
+            "members" => json(&self.members().await),
+            "counts" => json(&self.counts()?),
+            "keys" => json(&self.plain_keys(query)?),
+            "history" => json(&self.history(query)?),
             _ => return Err(unknown()),
-        })
+        }))
     }
+}
+
+/// Whether a request is for the page itself.
+pub(crate) fn is_page(asked: &Asked) -> bool {
+    asked.path == Path::Root && wants_html(&asked.headers)
+}
+
+/// The page for a user who may not see the real one.
+pub(crate) fn refusal() -> Response<Body> {
+    let mut response = text("text/html; charset=utf-8", REFUSAL);
+    *response.status_mut() = StatusCode::FORBIDDEN;
+    protect(response)
 }
 
 /// Whether HTML is what a client asks for first.

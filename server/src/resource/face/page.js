@@ -504,7 +504,7 @@ function versionItem(version, older, isOpen, id, isCut) {
     element("span", { class: "number" }, String(version.revision)),
     element("span", { class: version.type in WORDS ? version.type : "" }, WORDS[version.type] ?? version.type),
     time("span", version.time),
-    writers ? element("span", { class: "soft by" }, `by ${writers}`) : null,
+    version.user || writers ? element("span", { class: "soft by" }, `by ${[version.user, writers].filter(Boolean).join(" with ")}`) : null,
     hasOlder && version.type !== "DELETED"
       ? element("span", { class: "size" }, element("span", { class: "plus" }, `+${count("added")}`), " ", element("span", { class: "minus" }, `\u2212${count("removed")}`))
       : null);

@@ -1,13 +1,17 @@
-//! Objects that must exist: `bootstrap.yaml`. Each new leader creates those that are missing.
+//! Objects that must exist: `bootstrap.yaml`, the roles, and what tokens and certificates need. Each new leader creates those that are missing.
 
 use machinery::decode::{Media, decode};
 use machinery::kind::Kinds;
 use machinery::schema::Schemas;
 use machinery::status::{Reason, Status};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::graph::Head;
-use crate::resource::{Api, meta};
+use super::reached::keep;
+use super::roles;
+use crate::resource::access::who::accounts;
+use crate::resource::objects::Change;
+use crate::resource::{Api, error, meta};
 
 /// One document each.
 const OBJECTS: &str = include_str!("bootstrap.yaml");
@@ -15,7 +19,13 @@ const OBJECTS: &str = include_str!("bootstrap.yaml");
 /// Creates what is not there.
 pub(super) async fn run(api: &Api) -> Result<(), Status> {
     api.registry.barrier().await?;
-    for text in OBJECTS.split("\n---\n") {
+    make_key(api).await?;
+    roles::furnish(api).await?;
+    let network = api.options.services;
+    let objects = OBJECTS
+        .replace("$FIRST", &network.first().to_string())
+        .replace("$NETWORK", &network.to_string());
+    for text in objects.split("\n---\n") {
         let object: Value = decode(Media::Yaml, text.as_bytes(), Schemas::builtin(), None)?.value;
         let api_version = object["apiVersion"].as_str().unwrap_or_default();
         let (group, version) = Head::group_version(api_version);
@@ -26,6 +36,10 @@ pub(super) async fn run(api: &Api) -> Result<(), Status> {
                 format!("a built-in object has an unknown kind, {name}"),
             ));
         };
+        // A member is ready once the service is there, and controllers read these at their start.
+        if kind.kind == "Service" {
+            tell_controllers(api).await?;
+        }
         let namespace = meta::text(&object, "namespace").to_owned();
         if api
             .registry
@@ -42,6 +56,57 @@ pub(super) async fn run(api: &Api) -> Result<(), Status> {
         }
     }
     Ok(())
+}
+
+/// Makes the key that signs the tokens of service accounts, unless a flag names one.
+async fn make_key(api: &Api) -> Result<(), Status> {
+    if api.access.settings.signing_key.is_some() || api.registry.look(accounts::KEY)?.is_some() {
+        return Ok(());
+    }
+    let key = rcgen::KeyPair::generate().map_err(|_| error::no_key())?;
+    let mut change = Change::default();
+    change
+        .only_at(accounts::KEY, 0)
+        .put(accounts::KEY, key.serialize_pem().into(), 0);
+    // If another member was first, its key will do.
+    api.registry.commit(change, "").await.map(drop)
+}
+
+/// Writes what other servers of the cluster need to know their clients, and since when old tokens are tracked.
+async fn tell_controllers(api: &Api) -> Result<(), Status> {
+    let kind = api.kind("", "v1", "configmaps");
+    let map = |name: &str, data: Value| json!({ "kind": "ConfigMap", "apiVersion": "v1", "metadata": { "name": name }, "data": data });
+    let today = &meta::timestamp(api.registry.now())[..10];
+    let tracking = map(
+        "kube-apiserver-legacy-service-account-token-tracking",
+        json!({ "since": today }),
+    );
+    keep(api, kind, "kube-system", tracking, &[]).await?;
+    let [clients, proxies] = &api.options.authorities;
+    if clients.is_empty() {
+        return Ok(());
+    }
+    let mut data = json!({ "client-ca-file": clients });
+    if let Some(proxy) = &api.access.settings.proxy {
+        data["requestheader-client-ca-file"] = json!(proxies);
+        for (name, list) in [
+            ("allowed-names", &proxy.names),
+            ("username-headers", &proxy.user_headers),
+            ("uid-headers", &proxy.uid_headers),
+            ("group-headers", &proxy.group_headers),
+            ("extra-headers-prefix", &proxy.extra_prefixes),
+        ] {
+            data[format!("requestheader-{name}")] = json!(list).to_string().into();
+        }
+    }
+    keep(
+        api,
+        kind,
+        "kube-system",
+        map("extension-apiserver-authentication", data),
+        &["data"],
+    )
+    .await
 }
 
 #[cfg(test)]

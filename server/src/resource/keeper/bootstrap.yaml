@@ -27,7 +27,7 @@ metadata:
     component: apiserver
     provider: kubernetes
 spec:
-  clusterIP: 10.96.0.1
+  clusterIP: $FIRST
   ports:
   - name: https
     port: 443
@@ -56,4 +56,4 @@ metadata:
   name: kubernetes
 spec:
   cidrs:
-  - 10.96.0.0/12
+  - $NETWORK

@@ -117,6 +117,8 @@ pub(super) enum Task {
     Protected(String),
     /// A quota that may have to be counted again, because something in its namespace is gone or no longer counts.
     Quota(String),
+    /// A cluster role has changed, and others may be made of it.
+    Roles,
 }
 
 /// All objects.
@@ -168,6 +170,7 @@ impl Graph {
 
     /// Adds an object, or takes over its changes.
     pub(super) fn put(&mut self, key: &str, head: Head, tasks: &mut BTreeSet<Task>) {
+        look_at_roles(key, tasks);
         // A finished pod no longer counts in quotas, but its metadata does not say that it has finished.
         if head.kind == "Pod" && self.heads.contains_key(key) {
             self.look_at_quotas(&head.metadata.namespace, tasks);
@@ -234,6 +237,7 @@ impl Graph {
 
     /// Removes an object that was deleted.
     pub(super) fn remove(&mut self, key: &str, tasks: &mut BTreeSet<Task>) {
+        look_at_roles(key, tasks);
         let Some(head) = self.heads.remove(key) else {
             return;
         };
@@ -271,6 +275,12 @@ impl Graph {
                 tasks.insert(Task::Namespace(namespace));
             }
         }
+    }
+}
+
+fn look_at_roles(key: &str, tasks: &mut BTreeSet<Task>) {
+    if key.starts_with("/registry/clusterroles/") {
+        tasks.insert(Task::Roles);
     }
 }
 

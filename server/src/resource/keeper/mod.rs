@@ -1,5 +1,7 @@
 //! Background work of the API server: objects that must exist, deleted namespaces, objects whose owners are gone, deleted
 //! volumes that are in use, and what quotas use. Only the leader does it. A new leader starts from what is stored.
+//!
+//! kube-controller-manager does most of this, too. While it holds its lease, the keeper looks only after definitions.
 
 mod bootstrap;
 mod definitions;
@@ -8,6 +10,7 @@ mod graph;
 mod namespaces;
 mod quotas;
 mod reached;
+mod roles;
 mod volumes;
 
 use std::collections::BTreeSet;
@@ -38,6 +41,7 @@ pub(crate) async fn run(api: Arc<Api>) {
     let definitions = strategy::definitions(&api);
     tokio::join!(
         api.live.follow(&api.registry, definitions),
+        api.rights.follow(&api.registry),
         lead_again(&api)
     );
 }
@@ -64,21 +68,32 @@ async fn lead(api: &Arc<Api>) -> Result<(), Status> {
     api.furnished.note();
     let registry = &api.registry;
     registry.barrier().await?;
+    let is_resting = has_controller_manager(api)?;
+    let prefix = match is_resting {
+        true => strategy::definitions(api).key("", ""),
+        false => OBJECTS.to_owned(),
+    };
+    if is_resting {
+        tracing::info!(
+            "kube-controller-manager holds its lease, so this member leaves garbage, namespaces and quotas to it"
+        );
+    }
     let view = registry.reader().view();
     let mut listener = Listener::new(
         registry.node.hub(),
         Create::plain(
-            KeyRange::new(OBJECTS.as_bytes(), &end_of_prefix(OBJECTS)),
+            KeyRange::new(prefix.as_bytes(), &end_of_prefix(&prefix)),
             view.revision + 1,
         ),
     );
     let (mut graph, mut tasks) = (Graph::default(), BTreeSet::new());
-    let read = registry.each(&view, OBJECTS, |record| {
+    let read = registry.each(&view, &prefix, |record| {
         if let Some(head) = Head::read(record.value()) {
             graph.put(&String::from_utf8_lossy(record.key()), head, &mut tasks);
         }
     });
     read.await?;
+    drop(view);
     let mut later = BTreeSet::new();
     let mut again = Instant::now() + AGAIN;
     let mut is_while = true;
@@ -87,11 +102,15 @@ async fn lead(api: &Arc<Api>) -> Result<(), Status> {
             return Ok(());
         }
         while let Some(task) = tasks.pop_first() {
-            // Counting takes long. A quota that was counted before waits, to be counted once for many changes.
+            // Counting takes long. A quota that was counted before waits, to be counted once for many changes. So do roles.
             if let Task::Quota(key) = &task
                 && !is_while
                 && !graph.head(key).is_some_and(|head| head.is_uncounted)
             {
+                later.insert(task);
+                continue;
+            }
+            if task == Task::Roles && !is_while {
                 later.insert(task);
                 continue;
             }
@@ -113,6 +132,9 @@ async fn lead(api: &Arc<Api>) -> Result<(), Status> {
                 Err(_) => return Ok(()),
             },
             () = tokio::time::sleep_until(again) => {
+                if has_controller_manager(api)? != is_resting {
+                    return Ok(());
+                }
                 again = Instant::now() + AGAIN;
                 tasks.append(&mut later);
                 is_while = true;
@@ -121,6 +143,29 @@ async fn lead(api: &Arc<Api>) -> Result<(), Status> {
             }
         }
     }
+}
+
+/// Whether a kube-controller-manager has renewed its lease in time.
+fn has_controller_manager(api: &Api) -> Result<bool, Status> {
+    let leases = api.kind("coordination.k8s.io", "v1", "leases");
+    let Some(lease) = api
+        .registry
+        .look(&leases.key("kube-system", "kube-controller-manager"))?
+    else {
+        return Ok(false);
+    };
+    let spec = &lease.apart(leases)?.value["spec"];
+    let renewed = spec["renewTime"]
+        .as_str()
+        .and_then(machinery::table::seconds)
+        .unwrap_or(0);
+    let is_held = spec["holderIdentity"]
+        .as_str()
+        .is_some_and(|holder| !holder.is_empty());
+    Ok(
+        is_held
+            && api.registry.now() < renewed + spec["leaseDurationSeconds"].as_i64().unwrap_or(0),
+    )
 }
 
 /// Writes where the members are. If that fails, it is tried again a moment later, and nothing else has to wait.
@@ -166,6 +211,7 @@ async fn done(api: &Api, graph: &Graph, task: &Task) -> bool {
         Task::Owner(key) => garbage::finish(api, graph, key).await,
         Task::Protected(key) => volumes::release(api, graph, key).await,
         Task::Quota(key) => quotas::count(api, graph, key).await,
+        Task::Roles => roles::aggregate(api).await,
     };
     match done {
         Ok(is_done) => is_done,

@@ -26,5 +26,5 @@ pub(super) async fn count(api: &Api, graph: &Graph, key: &str) -> Result<bool, S
     let mut change = Change::default();
     change.only_at(key, current.revision);
     change.put(key, stored::keep(quotas, &quota), 0);
-    Ok(api.registry.commit(change).await?.is_some())
+    Ok(api.registry.commit(change, "").await?.is_some())
 }

@@ -9,12 +9,12 @@ use machinery::status::{Reason, Status};
 use serde_json::{Value, json};
 
 use super::garbage;
-use crate::resource::Api;
+use crate::resource::{Api, meta};
 
 /// Writes where the members are, if that has changed.
 pub(super) async fn run(api: &Api) -> Result<(), Status> {
     let (address_type, addresses) = addresses(api);
-    let ports = json!([{ "name": "https", "port": api.port, "protocol": "TCP" }]);
+    let ports = json!([{ "name": "https", "port": api.options.port, "protocol": "TCP" }]);
     let metadata = json!({
         "name": "kubernetes",
         "namespace": "default",
@@ -28,6 +28,7 @@ pub(super) async fn run(api: &Api) -> Result<(), Status> {
     keep(
         api,
         api.kind("", "v1", "endpoints"),
+        "default",
         endpoints,
         &["subsets"],
     )
@@ -45,20 +46,26 @@ pub(super) async fn run(api: &Api) -> Result<(), Status> {
     });
     slice["metadata"]["labels"] = json!({ "kubernetes.io/service-name": "kubernetes" });
     let slices = api.kind("discovery.k8s.io", "v1", "endpointslices");
-    keep(api, slices, slice, &["endpoints", "ports"]).await
+    keep(api, slices, "default", slice, &["endpoints", "ports"]).await
 }
 
 /// Creates an object, or updates some of its fields.
-async fn keep(api: &Api, kind: &Arc<Kind>, object: Value, fields: &[&str]) -> Result<(), Status> {
-    let key = kind.key("default", "kubernetes");
+pub(super) async fn keep(
+    api: &Api,
+    kind: &Arc<Kind>,
+    namespace: &str,
+    object: Value,
+    fields: &[&str],
+) -> Result<(), Status> {
+    let key = kind.key(namespace, meta::text(&object, "name"));
     if api.registry.look(&key)?.is_none() {
-        let created = api.create_own(kind, "default", object).await;
+        let created = api.create_own(kind, namespace, object).await;
         return match created {
             Err(error) if error.reason != Reason::AlreadyExists => Err(error),
             _ => Ok(()),
         };
     }
-    garbage::change(api, kind, "default", "kubernetes", &|held| {
+    garbage::change(api, kind, namespace, meta::text(&object, "name"), &|held| {
         for field in fields {
             match (object.get(*field), held.as_object_mut()) {
                 (Some(wanted), _) => held[*field] = wanted.clone(),

@@ -175,7 +175,7 @@ impl Documents {
             Path::OpenApi2 => self.openapi_2(headers),
             Path::OpenApi3 => Some(self.openapi_3()),
             Path::OpenApi3Document(name) => self.openapi_3_document(name, hash, headers),
-            Path::Version | Path::Health(_) | Path::Objects(_) | Path::Unknown => None,
+            _ => None,
         }
     }
 
@@ -201,6 +201,7 @@ impl Documents {
             [
                 "/healthz",
                 "/livez",
+                "/metrics",
                 "/openapi/v2",
                 "/openapi/v3",
                 "/readyz",

@@ -61,15 +61,21 @@ impl Fields {
         fields
     }
 
+    /// JSON as a tree that has only these fields.
+    pub(crate) fn of_json(&self, json: &[u8]) -> Option<Value> {
+        self.deserialize(&mut serde_json::Deserializer::from_slice(json))
+            .ok()
+    }
+
     /// A stored value as a tree that has these fields. It may have more.
     pub(crate) fn of(&self, value: &[u8], kind: &Kind) -> Result<Value, Status> {
         // Other fields of a custom object may lack the defaults of a newer schema.
         let is_plain = || self.parts.iter().all(|(name, _)| **name == *"metadata");
-        if kind.stored_as.is_none() && (kind.custom.is_none() || is_plain()) {
-            let mut reader = serde_json::Deserializer::from_slice(value);
-            if let Ok(seen) = self.deserialize(&mut reader) {
-                return Ok(seen);
-            }
+        if kind.stored_as.is_none()
+            && (kind.custom.is_none() || is_plain())
+            && let Some(seen) = self.of_json(value)
+        {
+            return Ok(seen);
         }
         // It is stored in another version or in protobuf, or it is damaged.
         stored::parse(value, 0, kind)

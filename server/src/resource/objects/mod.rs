@@ -34,6 +34,9 @@ pub(crate) const PAGE: i64 = 500;
 /// How long a read waits for a revision that is not there yet.
 const PATIENCE: Duration = Duration::from_secs(3);
 
+/// The most bytes of a user's name that the history keeps.
+const LONGEST_AUTHOR: usize = 256;
+
 /// Access to all objects.
 #[derive(Clone)]
 pub(crate) struct Registry {
@@ -67,6 +70,14 @@ impl Registry {
     pub(crate) async fn barrier(&self) -> Result<(), Status> {
         let call = self.call();
         self.node.read_barrier(&call).await.map_err(error::of_read)
+    }
+
+    /// The same, but it fails at once if there is no leader.
+    pub(crate) async fn barrier_if_led(&self) -> Result<(), Status> {
+        if !self.node.status().has_leader {
+            return Err(error::of_read(CallError::NoLeader));
+        }
+        self.barrier().await
     }
 
     /// Returns once this member has applied a revision.
@@ -171,8 +182,9 @@ impl Registry {
         }
     }
 
-    /// Carries out a change and returns its revision. `None` if one of its comparisons does not hold.
-    pub(crate) async fn commit(&self, change: Change) -> Result<Option<i64>, Status> {
+    /// Carries out a change and returns its revision. `None` if one of its comparisons does not hold. The history of the keys
+    /// names the author, who is empty for the server itself.
+    pub(crate) async fn commit(&self, change: Change, author: &str) -> Result<Option<i64>, Status> {
         let request = TxnRequest {
             compare: change.compares,
             success: change.operations,
@@ -181,7 +193,11 @@ impl Registry {
         if request.encoded_len() > self.most_bytes {
             return Err(error::of_call(CallError::TooLarge));
         }
-        let answered = self.node.propose(&self.call(), Op::Txn(request)).await;
+        let call = Call {
+            author: author[..author.floor_char_boundary(LONGEST_AUTHOR)].to_owned(),
+            ..self.call()
+        };
+        let answered = self.node.propose(&call, Op::Txn(request)).await;
         match answered.map_err(error::of_call)? {
             Answer::Txn(answer) => {
                 let revision = answer.header.map_or(0, |header| header.revision);
@@ -240,6 +256,18 @@ impl Change {
             target: CompareTarget::Mod as i32,
             key: Bytes::copy_from_slice(key.as_bytes()),
             target_union: Some(TargetUnion::ModRevision(revision)),
+            ..Compare::default()
+        });
+        self
+    }
+
+    /// Requires that a key exists, and was created at this revision.
+    pub(crate) fn only_created_at(&mut self, key: &str, revision: i64) -> &mut Self {
+        self.compares.push(Compare {
+            result: CompareResult::Equal as i32,
+            target: CompareTarget::Create as i32,
+            key: Bytes::copy_from_slice(key.as_bytes()),
+            target_union: Some(TargetUnion::CreateRevision(revision)),
             ..Compare::default()
         });
         self

@@ -35,7 +35,7 @@ const MAX_WARNINGS: usize = 4096;
 /// Answers of this length or more are compressed, if the client accepts that.
 const COMPRESSED_FROM: usize = 128 * 1024;
 
-static AUDIT_ID: HeaderName = HeaderName::from_static("audit-id");
+pub(crate) static AUDIT_ID: HeaderName = HeaderName::from_static("audit-id");
 static JSON: HeaderValue = HeaderValue::from_static("application/json");
 
 /// The form in which a client wants its answer.
@@ -117,6 +117,14 @@ impl Reply {
 
     pub(crate) fn json(code: StatusCode, json: Vec<u8>) -> Self {
         Self::new(code, Content::Whole(json))
+    }
+
+    /// The JSON of the answer, unless it is a list that is sent in pieces.
+    pub(crate) fn whole_json(&self) -> Option<&[u8]> {
+        match &self.content {
+            Content::Whole(json) => Some(json),
+            Content::Binary(_) | Content::Items(_) => None,
+        }
     }
 
     /// A list in protobuf, in pieces.
@@ -330,14 +338,6 @@ fn head(response: &mut Response<Body>, media: HeaderValue) {
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, media);
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache, private"));
-}
-
-/// Gives each answer a random id, as kube-apiserver does.
-pub(crate) fn name_request(response: &mut Response<Body>) {
-    let id = uuid::Uuid::new_v4().to_string();
-    if let Ok(id) = HeaderValue::from_str(&id) {
-        response.headers_mut().insert(AUDIT_ID.clone(), id);
-    }
 }
 
 /// Compresses quickly rather than well.

@@ -1,5 +1,6 @@
 //! A request for objects, read once: who asks, for what, with which options, and in which form.
 
+mod asked;
 pub(crate) mod negotiate;
 pub(crate) mod options;
 pub(crate) mod path;
@@ -9,6 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::HeaderMap;
 use http::header::USER_AGENT;
+use machinery::access::{MASTERS, User};
 use machinery::custom;
 use machinery::decode::{Decoded, Media, decode};
 use machinery::kind::Kind;
@@ -17,23 +19,25 @@ use machinery::selector::Selector;
 use machinery::status::{About, Fault, FieldError, Reason, Status};
 use serde_json::Value;
 
+pub(crate) use self::asked::Asked;
+
+use crate::resource::access::Pass;
 use crate::resource::objects::glance::Selection;
 use crate::resource::reply::Wish;
 use crate::resource::request::path::{Query, Target};
-use crate::resource::who::User;
 use crate::resource::{Api, meta};
 
 /// A request for objects.
 #[derive(Clone)]
 pub(crate) struct Request {
-    pub(crate) user: Arc<User>,
+    pub(crate) pass: Pass,
     /// As discovery names it.
     pub(crate) verb: &'static str,
     pub(crate) kind: Arc<Kind>,
     pub(crate) target: Target,
     pub(crate) query: Query,
     pub(crate) wish: Wish,
-    pub(crate) headers: HeaderMap,
+    pub(crate) headers: Arc<HeaderMap>,
     pub(crate) body: Bytes,
 }
 
@@ -47,7 +51,10 @@ impl Api {
         name: &str,
     ) -> Request {
         Request {
-            user: User::server(),
+            pass: Pass {
+                user: Arc::new(User::new("system:apiserver", &[MASTERS])),
+                ..Pass::default()
+            },
             verb,
             kind: kind.clone(),
             target: Target {
@@ -60,7 +67,7 @@ impl Api {
                 now: self.registry.now(),
                 ..Wish::default()
             },
-            headers: HeaderMap::new(),
+            headers: Arc::default(),
             body: Bytes::new(),
         }
     }

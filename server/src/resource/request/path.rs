@@ -28,6 +28,14 @@ pub(crate) enum Path {
     OpenApi3,
     /// `/openapi/v3/<name>`.
     OpenApi3Document(String),
+    /// `/metrics`.
+    Metrics,
+    /// `/.well-known/openid-configuration`.
+    OpenId,
+    /// `/openid/v1/jwks`.
+    Keys,
+    /// `/holdfast/<name>`: a part of the page for people.
+    Face(String),
     /// An object, a collection, or a part of an object.
     Objects(Target),
     /// Nothing that is served.
@@ -45,6 +53,10 @@ pub(crate) struct Target {
     /// Empty for a collection.
     pub(crate) name: String,
     pub(crate) subresource: String,
+    /// Whether the path begins with `watch/`, as it did before there was a parameter for that.
+    pub(crate) is_old_watch: bool,
+    /// Whether the path goes on behind the subresource, as that of a proxy does.
+    pub(crate) goes_on: bool,
 }
 
 impl Target {
@@ -54,10 +66,9 @@ impl Target {
             (&Method::GET | &Method::HEAD, true) => "get",
             (&Method::GET | &Method::HEAD, false) if query.is_set("watch") => "watch",
             (&Method::GET | &Method::HEAD, false) => "list",
-            (&Method::POST, false) => "create",
-            (&Method::POST, true) if !self.subresource.is_empty() => "create",
-            (&Method::PUT, true) => "update",
-            (&Method::PATCH, true) => "patch",
+            (&Method::POST, _) => "create",
+            (&Method::PUT, _) => "update",
+            (&Method::PATCH, _) => "patch",
             (&Method::DELETE, true) => "delete",
             (&Method::DELETE, false) => "deletecollection",
             _ => return None,
@@ -88,6 +99,10 @@ impl Path {
             ["healthz" | "livez" | "readyz", ..] if parts.len() <= 3 => {
                 Self::Health(trimmed.into())
             }
+            ["metrics"] => Self::Metrics,
+            [".well-known", "openid-configuration"] => Self::OpenId,
+            ["openid", "v1", "jwks"] => Self::Keys,
+            ["holdfast", name] => Self::Face(text(name)),
             ["openapi", "v2"] => Self::OpenApi2,
             ["openapi", "v3"] => Self::OpenApi3,
             ["openapi", "v3", rest @ ..] => Self::OpenApi3Document(rest.join("/")),
@@ -104,29 +119,27 @@ impl Path {
 }
 
 fn target(group: &str, version: &str, rest: &[&str]) -> Path {
-    let at = |namespace: &str, plural: &str, name: &str, subresource: &str| {
-        Path::Objects(Target {
-            group: group.to_owned(),
-            version: version.to_owned(),
-            plural: plural.to_owned(),
-            namespace: namespace.to_owned(),
-            name: name.to_owned(),
-            subresource: subresource.to_owned(),
-        })
+    let (is_old_watch, rest) = match rest {
+        ["watch", rest @ ..] if !rest.is_empty() => (true, rest),
+        _ => (false, rest),
     };
-    match *rest {
+    let (namespace, rest) = match rest {
         // These are parts of the namespace itself, not objects in it.
-        ["namespaces", name, "status" | "finalize"] => at("", "namespaces", name, rest[2]),
-        ["namespaces", namespace, plural] => at(namespace, plural, "", ""),
-        ["namespaces", namespace, plural, name] => at(namespace, plural, name, ""),
-        ["namespaces", namespace, plural, name, subresource] => {
-            at(namespace, plural, name, subresource)
-        }
-        [plural] => at("", plural, "", ""),
-        [plural, name] => at("", plural, name, ""),
-        [plural, name, subresource] => at("", plural, name, subresource),
-        _ => Path::Unknown,
-    }
+        ["namespaces", _, "status" | "finalize", ..] => ("", rest),
+        ["namespaces", namespace, rest @ ..] if !rest.is_empty() => (*namespace, rest),
+        _ => ("", rest),
+    };
+    let part = |place: usize| rest.get(place).copied().unwrap_or_default().to_owned();
+    Path::Objects(Target {
+        group: group.to_owned(),
+        version: version.to_owned(),
+        plural: part(0),
+        namespace: namespace.to_owned(),
+        name: part(1),
+        subresource: part(2),
+        is_old_watch,
+        goes_on: rest.len() > 3,
+    })
 }
 
 /// The parameters of a request.
@@ -143,6 +156,12 @@ impl Query {
     pub(crate) fn text(&self, name: &str) -> &str {
         let found = self.0.iter().find(|(one, _)| one == name);
         found.map_or("", |(_, value)| value.as_str())
+    }
+
+    /// Gives a name one value, in place of all that it has.
+    pub(crate) fn set(&mut self, name: &str, value: String) {
+        self.0.retain(|(one, _)| one != name);
+        self.0.push((name.to_owned(), value));
     }
 
     /// Every value of a name.

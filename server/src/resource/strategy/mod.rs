@@ -1,6 +1,7 @@
 //! Rules for single kinds that the tables cannot express. All of them are here, and docs/resource-api.md lists them.
 
 mod budgets;
+mod certificates;
 mod definitions;
 mod pods;
 mod quotas;
@@ -12,6 +13,7 @@ use machinery::status::Status;
 use serde_json::{Value, json};
 use store::View;
 
+use crate::resource::access::Plugin;
 use crate::resource::objects::Change;
 use crate::resource::request::Request;
 use crate::resource::{Api, meta};
@@ -20,6 +22,7 @@ use crate::resource::objects::stored;
 
 pub(crate) use self::definitions::{check_definition, definitions, require_definition, settle};
 pub(crate) use self::quotas::recounted;
+pub use self::services::Network;
 
 /// Namespaces that are always there.
 const LASTING: [&str; 3] = ["default", "kube-system", "kube-public"];
@@ -38,6 +41,10 @@ pub(crate) fn is_pod(kind: &Kind) -> bool {
 
 fn is_claim(kind: &Kind) -> bool {
     is(kind, "", "PersistentVolumeClaim")
+}
+
+fn is_signing_request(kind: &Kind) -> bool {
+    is(kind, "certificates.k8s.io", "CertificateSigningRequest")
 }
 
 fn is_service(kind: &Kind) -> bool {
@@ -67,6 +74,11 @@ pub(crate) fn parts(subresource: &str) -> &'static [&'static str] {
     }
 }
 
+/// Whether a write to a part of an object may create the object. Upstream allows that only for the status of a service.
+pub(crate) fn may_create(kind: &Kind, subresource: &str) -> bool {
+    subresource.is_empty() || is_service(kind) && subresource == "status"
+}
+
 /// Completes a new object, and adds to the transaction what is created with it.
 pub(crate) fn creating(
     api: &Api,
@@ -85,7 +97,10 @@ pub(crate) fn creating(
     if is_service(kind) {
         services::creating(api, object, change)?;
     }
-    protect(kind, object);
+    if is_signing_request(kind) {
+        certificates::creating(object, &request.pass.user);
+    }
+    protect(api, kind, object);
     machinery::defaults::prepare_create(kind, object);
     if definitions::is_definition(kind) {
         definitions::writing(api, object, change);
@@ -117,8 +132,10 @@ pub(crate) fn protection(kind: &str) -> Option<&'static str> {
     }
 }
 
-fn protect(kind: &Kind, object: &mut Value) {
-    let Some(finalizer) = protection(&kind.kind) else {
+fn protect(api: &Api, kind: &Kind, object: &mut Value) {
+    let Some(finalizer) =
+        protection(&kind.kind).filter(|_| api.has(Plugin::StorageObjectInUseProtection))
+    else {
         return;
     };
     if meta::is_being_deleted(object) || meta::finalizers(object).contains(&finalizer) {
@@ -182,11 +199,14 @@ fn in_namespace(
 }
 
 /// Fills in what an update may leave out, because the server wrote it.
-pub(crate) fn merging(kind: &Kind, old: &Value, new: &mut Value, subresource: &str) {
+pub(crate) fn merging(api: &Api, kind: &Kind, old: &Value, new: &mut Value, subresource: &str) {
     if is_service(kind) && subresource.is_empty() {
         services::merging(old, new);
     }
-    protect(kind, new);
+    if is_signing_request(kind) {
+        certificates::merging(old, new, subresource, api.registry.now());
+    }
+    protect(api, kind, new);
     if is_pod(kind) && new["status"]["qosClass"].is_null() && old["status"]["qosClass"].is_string()
     {
         new["status"]["qosClass"] = old["status"]["qosClass"].clone();
@@ -204,7 +224,7 @@ pub(crate) fn merging(kind: &Kind, old: &Value, new: &mut Value, subresource: &s
                 new["spec"][name] = old["spec"][name].clone();
             }
         }
-        pods::tolerate(&mut new["spec"]);
+        pods::tolerate(api, &mut new["spec"]);
     }
 }
 

@@ -1,11 +1,13 @@
 //! What admission adds to pods: service account and token, priority, and tolerations for unhealthy nodes. If no scheduler
 //! runs, a new pod also gets an event that says so.
 
+use machinery::access::nodes::MIRROR;
 use machinery::defaults;
 use machinery::status::Status;
 use serde_json::{Value, json};
 
 use super::objects;
+use crate::resource::access::Plugin;
 use crate::resource::objects::Change;
 use crate::resource::objects::stored;
 use crate::resource::{Api, meta};
@@ -21,7 +23,13 @@ pub(super) fn creating(
     if !pod["spec"].is_object() {
         return Ok(());
     }
-    give_account(api, namespace, &name, pod, change)?;
+    if api.has(Plugin::ServiceAccount) {
+        give_account(api, namespace, &name, pod, change)?;
+    }
+    tolerate(api, &mut pod["spec"]);
+    if !api.has(Plugin::Priority) {
+        return Ok(());
+    }
     let class = class(api, &name, pod["spec"]["priorityClassName"].as_str())?;
     let spec = &mut pod["spec"];
     if let Some(class) = &class {
@@ -33,7 +41,6 @@ pub(super) fn creating(
         let policy = class["preemptionPolicy"].as_str();
         spec["preemptionPolicy"] = json!(policy.unwrap_or("PreemptLowerPriority"));
     }
-    tolerate(spec);
     Ok(())
 }
 
@@ -128,7 +135,7 @@ fn give_account(
     pod: &mut Value,
     change: &mut Change,
 ) -> Result<(), Status> {
-    if pod["metadata"]["annotations"]["kubernetes.io/config.mirror"].is_string() {
+    if pod["metadata"]["annotations"][MIRROR].is_string() {
         return Ok(());
     }
     let spec = &mut pod["spec"];
@@ -215,7 +222,10 @@ fn mount_token(spec: &mut Value) {
 }
 
 /// Lets pods stay for a while on a node that is not healthy.
-pub(super) fn tolerate(spec: &mut Value) {
+pub(super) fn tolerate(api: &Api, spec: &mut Value) {
+    if !api.has(Plugin::DefaultTolerationSeconds) {
+        return;
+    }
     let mut tolerations = spec["tolerations"].as_array().cloned().unwrap_or_default();
     for key in [
         "node.kubernetes.io/not-ready",

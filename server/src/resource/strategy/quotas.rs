@@ -11,11 +11,15 @@ use machinery::status::Status;
 use serde_json::Value;
 
 use super::objects;
+use crate::resource::access::Plugin;
 use crate::resource::objects::Change;
 use crate::resource::objects::stored;
 use crate::resource::{Api, meta};
 
 fn ranges(api: &Api, namespace: &str) -> Result<Vec<Value>, Status> {
+    if !api.has(Plugin::LimitRanger) {
+        return Ok(Vec::new());
+    }
     let view = api.registry.reader().view();
     objects(api, &view, api.kind("", "v1", "limitranges"), namespace)
 }
@@ -48,6 +52,9 @@ pub(super) fn charge(
     object: &Value,
     change: &mut Change,
 ) -> Result<(), Status> {
+    if !api.has(Plugin::ResourceQuota) {
+        return Ok(());
+    }
     let namespace = meta::text(object, "namespace");
     let quotas = api.kind("", "v1", "resourcequotas");
     for mut held in objects(api, &api.registry.reader().view(), quotas, namespace)? {

@@ -13,9 +13,41 @@ use crate::resource::objects::Change;
 use crate::resource::objects::stored;
 use crate::resource::{Api, meta};
 
-/// The network for addresses of services: 10.96.0.0/12, as in upstream's defaults.
-const NETWORK: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 0);
-const HOSTS: u32 = 1 << 20;
+/// The network for the addresses of services.
+#[derive(Clone, Copy, Debug)]
+pub struct Network {
+    base: u32,
+    bits: u32,
+}
+
+impl Network {
+    /// The network of an address. None if it is too large or too small.
+    pub fn new(address: Ipv4Addr, bits: u32) -> Option<Self> {
+        (8..=30).contains(&bits).then(|| Self {
+            base: u32::from(address) & (u32::MAX << (32 - bits)),
+            bits,
+        })
+    }
+
+    /// The address of the service `default/kubernetes`.
+    pub fn first(self) -> Ipv4Addr {
+        Ipv4Addr::from(self.base + 1)
+    }
+
+    fn hosts(self) -> u32 {
+        1 << (32 - self.bits)
+    }
+
+    fn has(self, address: Ipv4Addr) -> bool {
+        (1..self.hosts()).contains(&u32::from(address).wrapping_sub(self.base))
+    }
+}
+
+impl std::fmt::Display for Network {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(out, "{}/{}", Ipv4Addr::from(self.base), self.bits)
+    }
+}
 
 /// The ports that a service can have on every node.
 const PORTS: std::ops::RangeInclusive<i64> = 30_000..=32_767;
@@ -194,13 +226,14 @@ fn give_address(
         _ if before.address.as_deref() == Some(&asked) => asked,
         _ => {
             let is_free = match asked.parse::<Ipv4Addr>() {
-                Ok(address) if is_ours(address) => {
+                Ok(address) if api.options.services.has(address) => {
                     api.registry.look(&address_key(&asked))?.is_none()
                 }
                 _ => {
                     let detail = format!(
                         "failed to allocate IP {asked}: the provided IP is not in the valid range. The range of valid \
-                         IPs is {NETWORK}/12"
+                         IPs is {}",
+                        api.options.services
                     );
                     let error = FieldError::new("spec.clusterIPs", Fault::Invalid, detail)
                         .of(json!([asked]));
@@ -241,11 +274,6 @@ fn give_address(
     Ok(())
 }
 
-fn is_ours(address: Ipv4Addr) -> bool {
-    let host = u32::from(address).wrapping_sub(u32::from(NETWORK));
-    host > 0 && host < HOSTS
-}
-
 /// The object that marks an address as used.
 fn taken(service: &Value, address: &str, now: i64) -> Value {
     json!({
@@ -271,17 +299,13 @@ fn taken(service: &Value, address: &str, now: i64) -> Value {
 }
 
 fn free_address(api: &Api) -> Result<String, Status> {
-    let address = |host: u32| Ipv4Addr::from(u32::from(NETWORK) + host).to_string();
-    // The lowest 256 addresses are left for services that ask for a certain address.
-    for _ in 0..TRIES {
-        let host = 256 + u32::from_be_bytes(crate::resource::random()) % (HOSTS - 257);
-        let address = address(host);
-        if api.registry.look(&address_key(&address))?.is_none() {
-            return Ok(address);
-        }
-    }
-    for host in 256..HOSTS - 1 {
-        let address = address(host);
+    let network = api.options.services;
+    // The lowest addresses are left for services that ask for a certain one, as long as there are others.
+    let (low, end) = ((network.hosts() / 16).clamp(2, 256), network.hosts() - 1);
+    let random =
+        (0..TRIES).map(|_| low + u32::from_be_bytes(crate::resource::random()) % (end - low));
+    for host in random.chain(low..end).chain(2..low) {
+        let address = Ipv4Addr::from(network.base + host).to_string();
         if api.registry.look(&address_key(&address))?.is_none() {
             return Ok(address);
         }

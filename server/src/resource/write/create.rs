@@ -21,6 +21,7 @@ impl Api {
         &self,
         request: &Request,
         mut new: Object,
+        mut change: Change,
         is_certain: bool,
     ) -> Result<Plan, Status> {
         let (kind, object) = (&request.kind, &mut new.value);
@@ -28,6 +29,12 @@ impl Api {
         let is_generated = meta::text(object, "name").is_empty() && !base.is_empty();
         if is_generated {
             object["metadata"]["name"] = meta::generate_name(base).into();
+        }
+        if kind.kind == "LimitRange"
+            && kind.custom.is_none()
+            && meta::text(object, "name").is_empty()
+        {
+            object["metadata"]["name"] = uuid::Uuid::new_v4().to_string().into();
         }
         prepare(kind, object, request.wish.now);
         // Some defaults come from the name or the uid.
@@ -37,7 +44,6 @@ impl Api {
         let name = meta::text(object, "name").to_owned();
         let key = kind.key(&request.target.namespace, &name);
         // What the object depends on is read here. The transaction checks that it is still the same.
-        let mut change = Change::default();
         strategy::creating(self, request, object, &mut change)?;
         let mut errors = validate::created(kind, object);
         if let Some(known) = &kind.custom {

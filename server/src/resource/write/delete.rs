@@ -133,7 +133,7 @@ impl Api {
     ) -> Result<Reply, Status> {
         let kind = &request.kind;
         let selection = request.selection()?;
-        self.registry.barrier().await?;
+        self.confirm(&request.pass).await?;
         let view = self.registry.reader().view();
         let wanted = Wanted {
             kind,

@@ -197,7 +197,7 @@ impl Api {
                 planned if is_certain => return planned.map(|plan| plan.done(None)),
                 planned => unchanged = planned.ok().filter(|plan| plan.outcome == Outcome::Same),
             }
-            self.registry.barrier().await?;
+            self.confirm(&request.pass).await?;
             strategy::check_definition(self, &request.kind).await?;
             let revision = |stored: &Stored| stored.revision;
             if let Some(plan) = unchanged
@@ -224,17 +224,26 @@ impl Api {
         let (mut change, mut warnings) = (Change::default(), Vec::new());
         let Some(stored) = &current else {
             let is_refused = matches!(edit, Edit::Replace(_)) && !kind.creates_on_update;
-            if is_refused || !request.target.subresource.is_empty() {
+            if is_refused || !strategy::may_create(kind, &request.target.subresource) {
                 return Err(Status::not_found(request.about()));
             }
             let new = self
                 .edited(request, kind, edit, None, &mut warnings)
                 .await?;
-            return self.plan_create(request, new, is_certain && matches!(edit, Edit::Create(_)));
+            self.check_write(request, None, Some(&new.value), &mut change)
+                .await?;
+            return self.plan_create(
+                request,
+                new,
+                change,
+                is_certain && matches!(edit, Edit::Create(_)),
+            );
         };
         let (old, mut new);
         if let Edit::Delete(deletion) = edit {
             old = stored.to_delete(kind)?;
+            self.check_write(request, Some(&old.value), None, &mut change)
+                .await?;
             let Some(value) = self.after_delete(request, &old.value, deletion, &mut change)? else {
                 return Ok(Plan {
                     key,
@@ -261,7 +270,9 @@ impl Api {
         }
         let is_of_client = !matches!(edit, Edit::Delete(_) | Edit::Tend(_));
         if is_of_client {
-            warnings.extend(update::settle(request, &old.value, &mut new.value)?);
+            self.check_write(request, Some(&old.value), Some(&new.value), &mut change)
+                .await?;
+            warnings.extend(update::settle(self, request, &old.value, &mut new.value)?);
         }
         let is_same = new.value == old.value && owned::are_same(&new.owners, &old.owners);
         let outcome = if is_same && !(is_of_client && self.registry.is_outdated(kind, &key)?) {
@@ -297,6 +308,8 @@ impl Api {
             .map_or((0, 0), |current| (current.revision, current.lease));
         let mut change = std::mem::take(&mut plan.change);
         change.only_at(&plan.key, revision);
+        request.pass.identity.require(&mut change);
+        request.pass.right.require(&mut change);
         let mut kept = None;
         if plan.outcome == Outcome::Gone {
             // What is freed is what the stored object has, whatever its last update says.
@@ -321,7 +334,11 @@ impl Api {
             change.put(&plan.key, bytes.clone(), lease);
             kept = Some(bytes);
         }
-        let Some(revision) = self.registry.commit(change).await? else {
+        let Some(revision) = self
+            .registry
+            .commit(change, &request.pass.user.name)
+            .await?
+        else {
             return Ok(None);
         };
         stored::set_revision(&mut object.value, revision);

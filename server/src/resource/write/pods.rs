@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 
-use machinery::status::{About, Status};
+use machinery::status::{About, Reason, Status};
 use serde_json::{Value, json};
 
 use super::Edit;
@@ -28,7 +28,9 @@ impl Api {
         let node = target["name"].as_str().unwrap_or_default().to_owned();
         let kind = target["kind"].as_str().unwrap_or_default();
         if node.is_empty() || !matches!(kind, "" | "Node") {
-            return Err(Status::bad_request(
+            // The code is upstream's.
+            return Err(Status::new(
+                Reason::Unknown,
                 "a pod can only be bound to a Node, by its name",
             ));
         }
@@ -72,6 +74,11 @@ impl Api {
     /// Deletes a pod, if its disruption budget allows that.
     pub(crate) async fn evict(&self, request: &Request) -> Result<Reply, Status> {
         let eviction = request.other(("policy", "v1", "Eviction"))?;
+        if meta::text(&eviction, "name") != request.target.name {
+            return Err(Status::bad_request(
+                "name in URL does not match name in Eviction object",
+            ));
+        }
         let mut deletion = Deletion::of(&eviction["deleteOptions"], &request.query)?;
         deletion.is_dry |= request.is_dry_run();
         deletion.is_eviction = true;

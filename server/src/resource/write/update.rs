@@ -7,10 +7,11 @@ use machinery::{custom, defaults, owned, validate};
 use serde_json::{Value, json};
 
 use crate::resource::request::Request;
-use crate::resource::{meta, strategy};
+use crate::resource::{Api, meta, strategy};
 
 /// Completes and checks a changed object. Returns the warnings about it.
 pub(super) fn settle(
+    api: &Api,
     request: &Request,
     old: &Value,
     new: &mut Value,
@@ -22,7 +23,7 @@ pub(super) fn settle(
         .unwrap_or_default();
     check_preconditions(request, old, new)?;
     merge(kind, old, new, subresource);
-    strategy::merging(kind, old, new, subresource);
+    strategy::merging(api, kind, old, new, subresource);
     // The defaults of a job come from its uid, which the client may have left out.
     if kind.kind == "Job" {
         defaults::fill(kind, new);

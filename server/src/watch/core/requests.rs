@@ -111,6 +111,8 @@ impl Core {
             Some(Refused::Revision)
         } else if let Err(denial) = self.judge(&create, now) {
             Some(Refused::Denied(denial))
+        } else if create.is_hidden {
+            Some(Refused::Hidden)
         } else if create.range.is_none() {
             Some(Refused::EmptyRange)
         } else if create.watch_id != 0

@@ -4,6 +4,7 @@
 //! and `make test` repeats those without it.
 
 mod installed;
+mod rights;
 pub(crate) mod upstream;
 mod writes;
 
@@ -198,6 +199,22 @@ fn recording(name: &str) -> PathBuf {
     .collect()
 }
 
+/// Writes a recording, if `RECORD` is set.
+fn keep(name: &str, answers: &impl Serialize) {
+    if testkit::from_env("RECORD").is_some() {
+        let mut file = GzEncoder::new(File::create(recording(name)).unwrap(), Compression::best());
+        file.write_all(&serde_json::to_vec(answers).unwrap())
+            .unwrap();
+    }
+}
+
+fn recorded<T: serde::de::DeserializeOwned>(name: &str) -> T {
+    serde_json::from_reader(BufReader::new(GzDecoder::new(
+        File::open(recording(name)).unwrap(),
+    )))
+    .unwrap()
+}
+
 fn assert_none(differences: &[String]) {
     assert!(
         differences.is_empty(),
@@ -228,20 +245,15 @@ fn compare(name: &str, kept: usize, stories: impl IntoIterator<Item = Story>) {
         "{name}: {} requests: {codes:?}",
         codes.values().sum::<usize>()
     );
-    if kept > 0 && testkit::from_env("RECORD").is_some() {
-        let mut file = GzEncoder::new(File::create(recording(name)).unwrap(), Compression::best());
-        file.write_all(&serde_json::to_vec(&recorded).unwrap())
-            .unwrap();
+    if kept > 0 {
+        keep(name, &recorded);
     }
     assert_none(&differences);
 }
 
 /// Tells the recorded stories to Holdfast.
 fn repeat(name: &str) {
-    let stories: Vec<Story> = serde_json::from_reader(BufReader::new(GzDecoder::new(
-        File::open(recording(name)).unwrap(),
-    )))
-    .unwrap();
+    let stories: Vec<Story> = recorded(name);
     let api = Api::start();
     let mut ours = Teller::new(&api.endpoint);
     assert_none(

@@ -1,5 +1,6 @@
 //! The real kube-apiserver, on the real etcd.
 
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
@@ -15,13 +16,50 @@ use crate::wire::{Connection, get, post};
 pub(crate) struct Upstream {
     /// Plain HTTP, as a user who may do everything.
     pub(crate) endpoint: String,
-    child: Child,
+    secure: String,
+    program: Program,
     _etcd: real::Etcd,
-    _folder: TempDir,
+    folder: TempDir,
+}
+
+/// A program of Kubernetes. It is killed when it is dropped.
+pub(crate) struct Program {
+    child: Child,
+    log: PathBuf,
+}
+
+impl Program {
+    pub(crate) fn start(name: &str, flags: &str, folder: &Path) -> Self {
+        let log = folder.join(format!("{name}.log"));
+        let mut command = Command::new(real::tool(name));
+        command
+            .args(flags.split_whitespace())
+            .current_dir(folder)
+            .stderr(std::fs::File::create(&log).unwrap());
+        Self {
+            child: command.spawn().unwrap(),
+            log,
+        }
+    }
+
+    /// The end of its log.
+    pub(crate) fn log(&self) -> String {
+        let log = std::fs::read_to_string(&self.log).unwrap();
+        log[log.floor_char_boundary(log.len().saturating_sub(6000))..].to_owned()
+    }
 }
 
 impl Upstream {
     pub(crate) fn start() -> Self {
+        Self::start_with("")
+    }
+
+    /// A plain port for clients without a certificate.
+    pub(crate) fn stranger(&self) -> String {
+        relay::open(&self.secure, self.folder.path(), None)
+    }
+
+    pub(crate) fn start_with(more: &str) -> Self {
         let (folder, port) = (TempDir::new().unwrap(), free_port());
         let etcd = real::Etcd::start_with(&["--unsafe-no-fsync"]);
         let authority = Authority::new(folder.path(), "ca");
@@ -37,21 +75,16 @@ impl Upstream {
              --tls-cert-file=server.crt --tls-private-key-file=server.key --client-ca-file=ca.crt \
              --authorization-mode=Node,RBAC --enable-admission-plugins=NodeRestriction \
              --service-account-issuer=https://kubernetes.default.svc.cluster.local \
-             --service-account-key-file=server.crt --service-account-signing-key-file=server.key",
+             --service-account-key-file=server.crt --service-account-signing-key-file=server.key {more}",
             etcd.endpoint
         );
-        let log = folder.path().join("log");
-        let mut command = Command::new(real::tool("kube-apiserver"));
-        command
-            .args(flags.split(' '))
-            .current_dir(folder.path())
-            .stderr(std::fs::File::create(&log).unwrap());
-        let endpoint = relay::open(&format!("127.0.0.1:{port}"), folder.path(), Some("admin"));
+        let secure = format!("127.0.0.1:{port}");
         let upstream = Self {
-            endpoint,
-            child: command.spawn().unwrap(),
+            endpoint: relay::open(&secure, folder.path(), Some("admin")),
+            secure,
+            program: Program::start("kube-apiserver", &flags, folder.path()),
             _etcd: etcd,
-            _folder: folder,
+            folder,
         };
         // A controller manager would make the account, which pods need.
         let account = post(
@@ -64,11 +97,7 @@ impl Upstream {
                 .and_then(|mut one| one.call(&request))
                 .is_ok_and(|answer| answer.status < 300)
             {
-                assert!(
-                    Instant::now() < deadline,
-                    "{}",
-                    std::fs::read_to_string(&log).unwrap()
-                );
+                assert!(Instant::now() < deadline, "{}", upstream.program.log());
                 std::thread::sleep(Duration::from_millis(200));
             }
         }
@@ -76,7 +105,7 @@ impl Upstream {
     }
 }
 
-impl Drop for Upstream {
+impl Drop for Program {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();

@@ -33,10 +33,16 @@ impl Api {
         node
     }
 
-    /// The server makes the default namespace soon after its start.
+    /// The server makes its first objects soon after its start. This one is the last.
     fn wait_for_namespace(&self) {
         let deadline = Instant::now() + PATIENCE;
-        while http::get(&self.0, "/api/v1/namespaces/default").status != 200 {
+        while http::get(
+            &self.0,
+            "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes",
+        )
+        .status
+            != 200
+        {
             assert!(Instant::now() < deadline, "no namespace in time");
             std::thread::sleep(Duration::from_millis(20));
         }
@@ -102,7 +108,7 @@ fn a_browser_shows_nodes_kinds_changes_and_the_history_of_an_object() {
     browser.wait_for(&has_row("nodes", &["default", "leader", "KiB"]));
     browser.wait_for("document.querySelector('#state').innerText === 'live'");
     let kinds = "[...document.querySelectorAll('#kinds .kinds button')].map((kind) => kind.innerText.replace(/\\s+/g, ' ').trim())";
-    browser.wait_for(&format!("{kinds}.includes('ConfigMap 1')"));
+    browser.wait_for(&format!("{kinds}.includes('ConfigMap 2')"));
     browser.wait_for(&has_row(
         "changes",
         &["added", "ConfigMap", "default/paint"],
@@ -305,7 +311,9 @@ fn the_page_shows_why_an_object_waits_and_hides_the_values_of_secrets() {
         "/apis/apps/v1/namespaces/default/deployments/web/scale?fieldManager=scaler",
         &scale,
     );
-    browser.wait_for("document.querySelector('#object .by')?.innerText === 'by scaler'");
+    browser.wait_for(
+        "document.querySelector('#object .by')?.innerText === 'by kubernetes-admin with scaler'",
+    );
     browser.evaluate("document.querySelector('#object details').open = true");
     browser.wait_for("document.querySelector('#object .added[data-owners=scaler]')?.innerText.includes('replicas: 7')");
     browser.evaluate("location.hash = '#/registry/secrets/default/door'");

@@ -50,12 +50,19 @@ static MACHINE: Mutex<()> = Mutex::new(());
 /// Starts a node with the resource API, but does not wait for it.
 fn launch(folder: &Path, flags: &[&str]) -> (Node, Target) {
     let api = format!("127.0.0.1:{}", free_port());
-    let url = format!("http://{api}");
+    let url = format!("http://{api},https://127.0.0.1:{}", free_port());
     let mut all = vec!["--listen-api-urls", &url];
     all.extend(flags);
     let node = Node::launch(&[], folder, &all);
     let etcd = node.endpoint.clone();
-    (node, Target { api, etcd })
+    (
+        node,
+        Target {
+            api,
+            etcd,
+            pki: folder.join("pki"),
+        },
+    )
 }
 
 fn await_ready(node: &mut Node) {
@@ -176,11 +183,12 @@ fn kubectl_works_through_a_follower_of_three() {
 #[test]
 #[ignore = "needs kube-apiserver: make compare-api"]
 fn the_chosen_cases_hold_for_kube_apiserver() {
-    let upstream = crate::compared::upstream::Upstream::start();
+    let mut upstream = crate::compared::upstream::Upstream::start();
     all_pass(
         &Target {
-            api: upstream.endpoint.clone(),
+            api: std::mem::take(&mut upstream.endpoint),
             etcd: String::new(),
+            pki: std::path::PathBuf::new(),
         },
         0,
     );

@@ -30,6 +30,8 @@ pub(crate) struct Target {
     pub(crate) api: String,
     /// Where clients of etcd are served.
     pub(crate) etcd: String,
+    /// The certificates with which they may read objects.
+    pub(crate) pki: PathBuf,
 }
 
 /// A case that runs.
@@ -144,7 +146,10 @@ impl Run<'_> {
         let mut command = if is_etcdctl {
             words.remove(0);
             let mut command = Command::new(real::tool("etcdctl"));
-            command.args(["--endpoints", &self.target.etcd]);
+            command.args(crate::shared::etcdctl_flags(
+                &self.target.etcd,
+                &self.target.pki,
+            ));
             command
         } else {
             Command::new(real::tool("kubectl"))

@@ -23,7 +23,7 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: "example:aggregated"}
-aggregationRule: {clusterRoleSelectors: [{matchLabels: {rbac.example.com/aggregate-to-monitoring: "true"}}]}
+aggregationRule: {clusterRoleSelectors: [{matchLabels: {rbac.example.com/aggregate-to-nothing: "true"}}]}
 rules: []
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -2,12 +2,13 @@
 
 mod enums;
 mod protobuf;
+mod roles;
 mod schemas;
 
 use std::error::Error;
 use std::process::ExitCode;
 
-const USAGE: &str = "usage: import schemas <_definitions.json> <folder of a Go module>...\n       import protobuf <folder of a Go module>...";
+const USAGE: &str = "usage: import schemas <_definitions.json> <folder of a Go module>...\n       import protobuf <folder of a Go module>...\n       import roles <folder of k8s.io/kubernetes>";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -17,6 +18,7 @@ fn main() -> ExitCode {
             schemas::import(source, folders)
         }
         ["protobuf", ref folders @ ..] if !folders.is_empty() => protobuf::import(folders),
+        ["roles", folder] => roles::import(folder),
         _ => Err(USAGE.into()),
     };
     match result {

@@ -1,0 +1,421 @@
+//! JSON Web Tokens and their keys, for etcd's users and for those of the resource API. What a token means is not known here.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ring::rand::SystemRandom;
+use ring::signature::{
+    self, EcdsaKeyPair, EcdsaSigningAlgorithm, Ed25519KeyPair, KeyPair as _, RsaEncoding,
+    RsaKeyPair, UnparsedPublicKey, VerificationAlgorithm,
+};
+use ring::{digest, error::KeyRejected, hmac};
+use serde_json::{Value, json};
+use x509_parser::pem::Pem;
+use x509_parser::prelude::{FromDer as _, SubjectPublicKeyInfo, X509Certificate};
+use x509_parser::public_key::RSAPublicKey;
+
+/// How tokens are signed, and how that is checked.
+#[derive(Clone, Copy)]
+pub(crate) enum Method {
+    Hmac(hmac::Algorithm),
+    Rsa(&'static dyn RsaEncoding, &'static dyn VerificationAlgorithm),
+    Ecdsa(Curve),
+    Ed25519,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Curve {
+    signing: &'static EcdsaSigningAlgorithm,
+    checking: &'static dyn VerificationAlgorithm,
+    /// The `AlgorithmIdentifier` of the curve, in DER.
+    identifier: &'static [u8],
+}
+
+/// The `AlgorithmIdentifier` of each type of key, in DER.
+const P256: &[u8] =
+    b"\x30\x13\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x08\x2a\x86\x48\xce\x3d\x03\x01\x07";
+const RSA: &[u8] = b"\x30\x0d\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01\x05\x00";
+const ED25519: &[u8] = b"\x30\x05\x06\x03\x2b\x65\x70";
+const P384: &[u8] = b"\x30\x10\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x05\x2b\x81\x04\x00\x22";
+
+impl Method {
+    pub(crate) fn named(name: &str) -> Option<Self> {
+        Some(match name {
+            "HS256" => Self::Hmac(hmac::HMAC_SHA256),
+            "HS384" => Self::Hmac(hmac::HMAC_SHA384),
+            "HS512" => Self::Hmac(hmac::HMAC_SHA512),
+            "RS256" => Self::Rsa(
+                &signature::RSA_PKCS1_SHA256,
+                &signature::RSA_PKCS1_2048_8192_SHA256,
+            ),
+            "RS384" => Self::Rsa(
+                &signature::RSA_PKCS1_SHA384,
+                &signature::RSA_PKCS1_2048_8192_SHA384,
+            ),
+            "RS512" => Self::Rsa(
+                &signature::RSA_PKCS1_SHA512,
+                &signature::RSA_PKCS1_2048_8192_SHA512,
+            ),
+            "PS256" => Self::Rsa(
+                &signature::RSA_PSS_SHA256,
+                &signature::RSA_PSS_2048_8192_SHA256,
+            ),
+            "PS384" => Self::Rsa(
+                &signature::RSA_PSS_SHA384,
+                &signature::RSA_PSS_2048_8192_SHA384,
+            ),
+            "PS512" => Self::Rsa(
+                &signature::RSA_PSS_SHA512,
+                &signature::RSA_PSS_2048_8192_SHA512,
+            ),
+            "ES256" => Self::Ecdsa(Curve {
+                signing: &signature::ECDSA_P256_SHA256_FIXED_SIGNING,
+                checking: &signature::ECDSA_P256_SHA256_FIXED,
+                identifier: P256,
+            }),
+            "ES384" => Self::Ecdsa(Curve {
+                signing: &signature::ECDSA_P384_SHA384_FIXED_SIGNING,
+                checking: &signature::ECDSA_P384_SHA384_FIXED,
+                identifier: P384,
+            }),
+            "EdDSA" => Self::Ed25519,
+            _ => return None,
+        })
+    }
+}
+
+/// A token, taken apart. Nothing in it is true until its signature is checked.
+#[derive(Clone)]
+pub(crate) struct Token {
+    header: Value,
+    pub(crate) claims: Value,
+    /// The part that is signed.
+    pub(crate) message: String,
+    pub(crate) signature: Vec<u8>,
+}
+
+impl Token {
+    /// None if the text is not such a token.
+    pub(crate) fn read(text: &str) -> Option<Self> {
+        let (message, signature) = text.rsplit_once('.')?;
+        let (header, claims) = message.split_once('.')?;
+        let read = |part: &str| {
+            let read = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part).ok()?).ok();
+            read.filter(Value::is_object)
+        };
+        Some(Self {
+            // `crit` names extensions that a reader must know, and none is known here.
+            header: read(header).filter(|header| header["crit"].is_null())?,
+            claims: read(claims)?,
+            message: message.to_owned(),
+            signature: URL_SAFE_NO_PAD.decode(signature).ok()?,
+        })
+    }
+
+    /// How it says that it is signed, such as `ES256`.
+    pub(crate) fn method(&self) -> &str {
+        self.header["alg"].as_str().unwrap_or_default()
+    }
+
+    /// Whether one of the keys has signed it. If it names one of them, the others are not tried.
+    pub(crate) fn is_signed_by(&self, keys: &[PublicKey]) -> bool {
+        let is_named = |key: &PublicKey| self.header["kid"] == *key.id;
+        let names_one = keys.iter().any(is_named);
+        keys.iter()
+            .any(|key| (!names_one || is_named(key)) && key.has_signed(self))
+    }
+}
+
+/// Makes a token.
+pub(crate) fn write(
+    header: &Value,
+    claims: &Value,
+    sign: impl FnOnce(&[u8]) -> Option<Vec<u8>>,
+) -> Option<String> {
+    let [header, claims] = [header, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string()));
+    let message = format!("{header}.{claims}");
+    let signature = URL_SAFE_NO_PAD.encode(sign(message.as_bytes())?);
+    Some(format!("{message}.{signature}"))
+}
+
+/// A key that checks signatures.
+#[derive(Clone, Debug)]
+pub(crate) struct PublicKey {
+    /// What tokens call it. Unless its issuer has named it, this is the hash that Kubernetes uses.
+    pub(crate) id: String,
+    identifier: &'static [u8],
+    bytes: Vec<u8>,
+}
+
+impl PublicKey {
+    fn new(identifier: &'static [u8], bytes: &[u8]) -> Self {
+        let info = der(0x30, &[identifier, &der(0x03, &[&[0], bytes])]);
+        Self {
+            id: URL_SAFE_NO_PAD.encode(digest::digest(&digest::SHA256, &info)),
+            identifier,
+            bytes: bytes.to_vec(),
+        }
+    }
+
+    /// All keys of a file: PEM with public keys, certificates or private keys, or a JSON Web Key Set.
+    pub(crate) fn read_all(file: &[u8]) -> Vec<Self> {
+        if let Ok(set) = serde_json::from_slice(file) {
+            return Self::of_set(&set);
+        }
+        let of_info = |info: &SubjectPublicKeyInfo<'_>| {
+            // The identifier comes first, behind at most four bytes that say how long the whole is.
+            let is_at = |known: &[u8], at| {
+                info.raw
+                    .get(at..)
+                    .is_some_and(|rest: &[u8]| rest.starts_with(known))
+            };
+            let mut known = [RSA, P256, P384, ED25519].into_iter();
+            let identifier = known.find(|known| (2..=4).any(|at| is_at(known, at)))?;
+            Some(Self::new(identifier, &info.subject_public_key.data))
+        };
+        let read = |block: Pem| match &*block.label {
+            "RSA PUBLIC KEY" => Some(Self::new(RSA, &block.contents)),
+            "PUBLIC KEY" => of_info(&SubjectPublicKeyInfo::from_der(&block.contents).ok()?.1),
+            "CERTIFICATE" => of_info(
+                X509Certificate::from_der(&block.contents)
+                    .ok()?
+                    .1
+                    .public_key(),
+            ),
+            _ => Some(PrivateKey::of_any(&block)?.public),
+        };
+        blocks(file).filter_map(read).collect()
+    }
+
+    /// The keys for signatures in a JSON Web Key Set. Keys of other types are left out.
+    pub(crate) fn of_set(set: &Value) -> Vec<Self> {
+        let read = |key: &Value| {
+            let part = |name: &str| {
+                URL_SAFE_NO_PAD
+                    .decode(key[name].as_str()?.trim_end_matches('='))
+                    .ok()
+            };
+            let number = |name| {
+                let digits: Vec<u8> = part(name)?
+                    .into_iter()
+                    .skip_while(|digit| *digit == 0)
+                    .collect();
+                let sign: &[u8] = if *digits.first()? < 0x80 { &[] } else { &[0] };
+                Some(der(0x02, &[sign, &digits]))
+            };
+            let point = || Some([vec![4], part("x")?, part("y")?].concat());
+            let mut read = match (key["kty"].as_str()?, key["crv"].as_str()) {
+                _ if key["use"] == "enc" => return None,
+                ("RSA", _) => Self::new(RSA, &der(0x30, &[&number("n")?, &number("e")?])),
+                ("EC", Some("P-256")) => Self::new(P256, &point()?),
+                ("EC", Some("P-384")) => Self::new(P384, &point()?),
+                ("OKP", Some("Ed25519")) => Self::new(ED25519, &part("x")?),
+                _ => return None,
+            };
+            if let Some(id) = key["kid"].as_str() {
+                id.clone_into(&mut read.id);
+            }
+            Some(read)
+        };
+        set["keys"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(read)
+            .collect()
+    }
+
+    /// As an item of such a set.
+    pub(crate) fn in_set(&self) -> Value {
+        let text = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
+        let point = |method: &str, curve: &str| {
+            let point = self.bytes.get(1..).unwrap_or_default();
+            let (x, y) = point.split_at(point.len() / 2);
+            json!({ "kty": "EC", "alg": method, "crv": curve, "x": text(x), "y": text(y) })
+        };
+        let mut key = match (self.identifier, RSAPublicKey::from_der(&self.bytes)) {
+            (P256, _) => point("ES256", "P-256"),
+            (P384, _) => point("ES384", "P-384"),
+            (RSA, Ok((_, key))) => {
+                let modulus = key.modulus.strip_prefix(&[0]).unwrap_or(key.modulus);
+                json!({ "kty": "RSA", "alg": "RS256", "n": text(modulus), "e": text(key.exponent) })
+            }
+            _ => json!({ "kty": "OKP", "alg": "EdDSA", "crv": "Ed25519", "x": text(&self.bytes) }),
+        };
+        (key["use"], key["kid"]) = ("sig".into(), self.id.as_str().into());
+        key
+    }
+
+    /// How signatures of a method are checked with it. None if the method is for other keys, or for a secret.
+    fn checking(&self, method: Method) -> Option<&'static dyn VerificationAlgorithm> {
+        match (method, self.identifier) {
+            (Method::Rsa(_, checking), RSA) => Some(checking),
+            (Method::Ecdsa(curve), own) if curve.identifier == own => Some(curve.checking),
+            (Method::Ed25519, ED25519) => Some(&signature::ED25519),
+            _ => None,
+        }
+    }
+
+    /// Whether it is a key for a method.
+    pub(crate) fn fits(&self, method: Method) -> bool {
+        self.checking(method).is_some()
+    }
+
+    pub(crate) fn has_signed(&self, token: &Token) -> bool {
+        let checking = Method::named(token.method()).and_then(|method| self.checking(method));
+        let key = checking.map(|checking| UnparsedPublicKey::new(checking, &self.bytes));
+        key.is_some_and(|key| {
+            key.verify(token.message.as_bytes(), &token.signature)
+                .is_ok()
+        })
+    }
+}
+
+type Sign = Box<dyn Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync>;
+
+/// A key that signs.
+pub(crate) struct PrivateKey {
+    method: String,
+    sign: Sign,
+    pub(crate) public: PublicKey,
+}
+
+impl PrivateKey {
+    /// Reads a key from PEM, for the method that Kubernetes uses with such a key.
+    pub(crate) fn read(pem: &[u8]) -> Option<Self> {
+        blocks(pem).find_map(|block| Self::of_any(&block))
+    }
+
+    /// Reads a key from PEM for a method. The error says why it cannot be used.
+    pub(crate) fn read_for(method: &str, pem: &[u8]) -> Result<Self, String> {
+        let block = blocks(pem).find(|block| block.label != "EC PARAMETERS");
+        Self::of(method, &block.ok_or("the file is not in PEM format")?)
+    }
+
+    fn of_any(block: &Pem) -> Option<Self> {
+        ["ES256", "ES384", "RS256"]
+            .into_iter()
+            .find_map(|method| Self::of(method, block).ok())
+    }
+
+    fn of(method: &str, Pem { label, contents }: &Pem) -> Result<Self, String> {
+        let refused = |error: KeyRejected| error.to_string();
+        let random = SystemRandom::new();
+        let (public, sign): (_, Sign) = match Method::named(method) {
+            None | Some(Method::Hmac(_)) => return Err("a secret is no private key".to_owned()),
+            Some(Method::Rsa(padding, _)) => {
+                let pair = match &**label {
+                    "RSA PRIVATE KEY" => RsaKeyPair::from_der(contents),
+                    _ => RsaKeyPair::from_pkcs8(contents),
+                };
+                let pair = pair.map_err(refused)?;
+                let public = PublicKey::new(RSA, pair.public_key().as_ref());
+                let sign = move |message: &[u8]| {
+                    let mut signature = vec![0; pair.public().modulus_len()];
+                    let signed = pair.sign(padding, &random, message, &mut signature);
+                    signed.is_ok().then_some(signature)
+                };
+                (public, Box::new(sign))
+            }
+            Some(Method::Ecdsa(curve)) => {
+                let key = match &**label {
+                    // The older form, which `openssl ecparam` writes. The library reads it only inside of the newer one.
+                    "EC PRIVATE KEY" => der(
+                        0x30,
+                        &[
+                            &der(0x02, &[&[0]]),
+                            curve.identifier,
+                            &der(0x04, &[contents]),
+                        ],
+                    ),
+                    _ => contents.clone(),
+                };
+                let pair =
+                    EcdsaKeyPair::from_pkcs8(curve.signing, &key, &random).map_err(refused)?;
+                let public = PublicKey::new(curve.identifier, pair.public_key().as_ref());
+                let sign =
+                    move |message: &[u8]| Some(pair.sign(&random, message).ok()?.as_ref().to_vec());
+                (public, Box::new(sign))
+            }
+            Some(Method::Ed25519) => {
+                let pair = Ed25519KeyPair::from_pkcs8_maybe_unchecked(contents).map_err(refused)?;
+                let public = PublicKey::new(ED25519, pair.public_key().as_ref());
+                (
+                    public,
+                    Box::new(move |message| Some(pair.sign(message).as_ref().to_vec())),
+                )
+            }
+        };
+        Ok(Self {
+            method: method.to_owned(),
+            sign,
+            public,
+        })
+    }
+
+    pub(crate) fn signature(&self, message: &[u8]) -> Option<Vec<u8>> {
+        (self.sign)(message)
+    }
+
+    /// A token that names this key.
+    pub(crate) fn token(&self, claims: &Value) -> Option<String> {
+        write(
+            &json!({ "alg": self.method, "kid": self.public.id }),
+            claims,
+            &self.sign,
+        )
+    }
+}
+
+fn blocks(pem: &[u8]) -> impl Iterator<Item = Pem> {
+    Pem::iter_from_buffer(pem).map_while(Result::ok)
+}
+
+/// A value in DER.
+fn der(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
+    let content = parts.concat();
+    let head = match u16::try_from(content.len())
+        .unwrap_or(u16::MAX)
+        .to_be_bytes()
+    {
+        [0, low @ ..0x80] => vec![tag, low],
+        [0, low] => vec![tag, 0x81, low],
+        [high, low] => vec![tag, 0x82, high, low],
+    };
+    [head, content].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_checks_its_tokens_after_it_was_published_and_no_others() {
+        let files = [
+            &include_bytes!("login/ec_test_key.pem")[..],
+            include_bytes!("login/rsa_test_key.pem"),
+        ];
+        let keys = files.map(|file| PrivateKey::read(file).unwrap());
+        for (key, other) in [(&keys[0], &keys[1]), (&keys[1], &keys[0])] {
+            let token = Token::read(&key.token(&json!({ "a": 1 })).unwrap()).unwrap();
+            let set = json!({ "keys": [other.public.in_set(), key.public.in_set()] });
+            let published = PublicKey::read_all(set.to_string().as_bytes());
+            assert!(token.is_signed_by(&published) && !token.is_signed_by(&published[..1]));
+            // The public key is known to all, so it must not pass for a secret.
+            let secret = hmac::Key::new(hmac::HMAC_SHA256, &key.public.bytes);
+            for method in ["none", "HS256"] {
+                let forged = write(&json!({ "alg": method }), &json!({}), |message| {
+                    Some(hmac::sign(&secret, message).as_ref().to_vec())
+                });
+                assert!(
+                    !Token::read(&forged.unwrap())
+                        .unwrap()
+                        .is_signed_by(&published)
+                );
+            }
+        }
+        assert_eq!(
+            PublicKey::read_all(include_bytes!("login/rsa_test_public.pem"))[0].id,
+            keys[1].public.id
+        );
+    }
+}

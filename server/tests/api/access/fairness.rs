@@ -1,0 +1,39 @@
+//! A user who floods the server gets 429, and holds up nobody else.
+
+use super::{RBAC, binding};
+use crate::shared::{Api, CONFIG_MAPS, config_map};
+use crate::wire::{get, post};
+
+#[test]
+fn a_flood_fills_only_the_queue_of_its_own_user() {
+    let api = Api::start();
+    let flooder = api.account("flooder");
+    api.create(
+        &format!("{RBAC}/clusterrolebindings"),
+        &binding("flooder", "edit"),
+    );
+    let mut of_ann = binding("ann", "edit");
+    of_ann["subjects"] = serde_json::json!([{ "kind": "User", "name": "ann" }]);
+    api.create(&format!("{RBAC}/clusterrolebindings"), &of_ann);
+    assert!(api.name_of(&flooder).is_some());
+    // Each of these holds its seat for seconds: it waits for a revision that does not come.
+    let slow = get(format!("{CONFIG_MAPS}?resourceVersion=1000000")).by(&flooder);
+    let flood: Vec<_> = (0..500)
+        .map(|_| api.connect())
+        .map(|mut one| one.write(&slow).map(|()| one).unwrap())
+        .collect();
+    crate::cluster::until("a full queue", || {
+        let answer = api.send(&get(format!("{CONFIG_MAPS}/absent")).by(&flooder));
+        answer.status == 429 && answer.header("retry-after") == Some("1")
+    });
+    // Together the flood is more than all places for reads.
+    api.send(&get(CONFIG_MAPS).header("impersonate-user", "ann"))
+        .ok(200);
+    api.send(&post(CONFIG_MAPS, &config_map("m")).header("impersonate-user", "ann"))
+        .ok(201);
+    api.read(CONFIG_MAPS);
+    drop(flood);
+    crate::cluster::until("an empty queue", || {
+        api.send(&get(CONFIG_MAPS).by(&flooder)).status == 200
+    });
+}

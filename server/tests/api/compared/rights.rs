@@ -1,0 +1,351 @@
+//! Who may do what: seven users ask for every path of kube-apiserver's OpenAPI document, and then for what `rights.yaml` lists.
+
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use rcgen::{CertificateParams, DnType, KeyPair};
+use regex::Regex;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::upstream::{Program, Upstream};
+use super::{assert_none, difference, keep, recorded};
+use crate::access::RBAC;
+use crate::relay;
+use crate::shared::Api;
+use crate::wire::{self, Connection, Request, Watch};
+
+/// Each token is the name that the steps use.
+const TOKENS: &str = r#"nobody,system:serviceaccount:default:nobody,1,"system:serviceaccounts,system:serviceaccounts:default"
+view,view,2
+edit,edit,3
+admin,admin,4,"team"
+node,system:node:n1,5,system:nodes
+master,master,6,system:masters
+"#;
+const USERS: [&str; 7] = [
+    "anonymous",
+    "nobody",
+    "view",
+    "edit",
+    "admin",
+    "node",
+    "master",
+];
+
+/// Who asks, a method (or `APPLY`, `MERGE`), a path, a body, and the answer.
+///
+/// A user can be followed by `as`, a user and groups. `$token` is the last token that was given out, and `$uid:<name>;` the
+/// uid of an object that was created.
+#[derive(Default, Deserialize, Serialize)]
+struct Step(
+    String,
+    String,
+    String,
+    #[serde(default)] Value,
+    #[serde(default)] Value,
+);
+
+struct Side {
+    /// It shows no certificate.
+    port: String,
+    connection: Option<Connection>,
+    /// What differs between servers, with the names that steps have for it.
+    names: Vec<(String, String)>,
+}
+
+impl Side {
+    fn new(port: String) -> Self {
+        Self {
+            port,
+            connection: None,
+            names: Vec::new(),
+        }
+    }
+
+    fn ask(&mut self, Step(who, verb, path, body, _): &Step) -> Value {
+        let fill = |text: &str| {
+            self.names
+                .iter()
+                .rev()
+                .fold(text.to_owned(), |text, (name, value)| {
+                    text.replace(name, value)
+                })
+        };
+        let text = fill(&body.to_string());
+        let mut request = match &**verb {
+            "APPLY" => wire::patch(
+                "application/apply-patch+yaml",
+                format!("{path}?fieldManager=test"),
+                text,
+            ),
+            "MERGE" | "PATCH" => wire::patch(wire::MERGE, path, text),
+            "POST" => Request::new("POST", path).with(wire::JSON, text),
+            "PUT" => Request::new("PUT", path).with(wire::JSON, text),
+            "DELETE" => wire::delete(path),
+            _ => wire::get(path),
+        };
+        for (place, word) in who.split(' ').enumerate() {
+            request = match (place, word) {
+                (0, "anonymous") | (1, _) => request,
+                (0, _) => request.by(&fill(word)),
+                (2, _) => request.header("impersonate-user", word),
+                _ => request.header("impersonate-group", word),
+            };
+        }
+        if (path.contains("/watch/") || path.contains("watch=1"))
+            && Watch::open(&self.port, &request).unwrap().status == 200
+        {
+            return json!({ "code": 200 });
+        }
+        let connection = self
+            .connection
+            .get_or_insert_with(|| Connection::open(&self.port).unwrap());
+        let answer = connection.call(&request).unwrap();
+        // A server may close the connection if it has not read the body.
+        if answer.status >= 400 && !request.body.is_empty() {
+            self.connection = None;
+        }
+        // Of a refused impersonation, upstream tells whichever of several ways has last worked for the user.
+        if answer.status == 403 && answer.text().contains("cannot impersonate") {
+            return json!({ "code": 403 });
+        }
+        let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+        if let (Some(name), Some(uid), false) = (
+            body["metadata"]["name"].as_str(),
+            body["metadata"]["uid"].as_str(),
+            path.contains("dryRun") || path.ends_with("leases"),
+        ) {
+            self.names.push((format!("$uid:{name};"), uid.to_owned()));
+        }
+        self.names.extend(
+            body["status"]["token"]
+                .as_str()
+                .map(|token| ("$token".to_owned(), token.to_owned())),
+        );
+        let text = json!({ "code": answer.status, "answer": essence(answer.status, path, body) })
+            .to_string();
+        let text = self
+            .names
+            .iter()
+            .fold(text, |text, (name, value)| text.replace(value, name));
+        static ID: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"JTI=[\w-]+").unwrap());
+        serde_json::from_str(&ID.replace_all(&text, "JTI")).unwrap()
+    }
+}
+
+/// What must be the same of an answer, beside its code.
+fn essence(code: u16, path: &str, mut body: Value) -> Value {
+    let sorted = |list: &Value| {
+        json!(
+            list.as_array()
+                .into_iter()
+                .flatten()
+                .map(Value::to_string)
+                .collect::<BTreeSet<_>>()
+        )
+    };
+    match body["kind"].as_str().unwrap_or_default() {
+        "Status" if matches!(code, 401 | 403) || path.ends_with("/token") => {
+            json!([body["message"], body["details"]["name"]])
+        }
+        "TokenRequest" => body["spec"].take(),
+        "SelfSubjectRulesReview" => json!([
+            sorted(&body["status"]["resourceRules"]),
+            sorted(&body["status"]["nonResourceRules"]),
+            body["status"]["incomplete"]
+        ]),
+        "CertificateSigningRequest" => {
+            let conditions = body["status"]["conditions"]
+                .as_array()
+                .into_iter()
+                .flatten();
+            json!([
+                body["spec"],
+                body["status"]["certificate"],
+                conditions.map(|one| &one["type"]).collect::<Vec<_>>()
+            ])
+        }
+        kind if kind.ends_with("Review") => body["status"].take(),
+        kind if kind.ends_with("List")
+            && path.ends_with("?labelSelector=kubernetes.io/bootstrapping") =>
+        {
+            let of = |item: &Value| {
+                json!([
+                    item["metadata"]["name"],
+                    sorted(&item["rules"]),
+                    item["roleRef"],
+                    item["subjects"]
+                ])
+            };
+            body["items"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .map(of)
+                .collect()
+        }
+        _ if path.contains("openid-configuration") => json!([
+            body["issuer"],
+            body["response_types_supported"],
+            body["id_token_signing_alg_values_supported"]
+        ]),
+        _ => Value::Null,
+    }
+}
+
+fn flags(folder: &TempDir) -> Vec<String> {
+    let file = folder.path().join("tokens.csv");
+    std::fs::write(&file, TOKENS).unwrap();
+    vec![
+        format!("--token-auth-file={}", file.display()),
+        "--enable-bootstrap-token-auth".to_owned(),
+    ]
+}
+
+fn check(steps: &[Step]) {
+    let folder = TempDir::new().unwrap();
+    let api = Api::start_with(&flags(&folder));
+    let mut ours = Side::new(relay::open(&api.secure, &api.pki(), None));
+    let differs = |step: &Step| {
+        Some(format!(
+            "{} {} {} {:.200}: {}",
+            step.0,
+            step.1,
+            step.2,
+            step.3.to_string(),
+            difference("", &step.4, &ours.ask(step))?
+        ))
+    };
+    assert_none(&steps.iter().filter_map(differs).collect::<Vec<_>>());
+}
+
+/// A request for a certificate, as a `CertificateSigningRequest` holds it.
+fn signing_request(name: &str, group: &str) -> String {
+    let mut params = CertificateParams::default();
+    params.distinguished_name.push(DnType::CommonName, name);
+    params
+        .distinguished_name
+        .push(DnType::OrganizationName, group);
+    STANDARD.encode(
+        params
+            .serialize_request(&KeyPair::generate().unwrap())
+            .unwrap()
+            .pem()
+            .unwrap(),
+    )
+}
+
+/// One step for each user, path and method. None of them changes anything.
+fn every_path(document: &Value) -> Vec<Step> {
+    let mut steps = Vec::new();
+    let others = [
+        "/",
+        "/healthz",
+        "/livez",
+        "/readyz",
+        "/readyz/ping",
+        "/metrics",
+        "/openapi/v3",
+        "/version",
+        "/absent",
+        "/apis/a/v1/b",
+    ];
+    let others = others.map(|path| (path.to_owned(), json!({ "get": {} })));
+    for (pattern, methods) in document["paths"]
+        .as_object()
+        .unwrap()
+        .clone()
+        .into_iter()
+        .chain(others)
+    {
+        let path = pattern
+            .replace("{namespace}", "default")
+            .replace("{name}", "absent")
+            .replace("{path}", "a/b")
+            .replace("{logpath}", "a");
+        for method in ["get", "post", "put", "patch", "delete"]
+            .into_iter()
+            .filter(|method| methods[method].is_object())
+        {
+            let path = if method == "get" {
+                path.clone()
+            } else {
+                format!("{path}?dryRun=All")
+            };
+            let body = if method == "put" || method == "post" && path.contains("/absent/") {
+                json!({ "metadata": { "name": "absent" } })
+            } else {
+                json!({})
+            };
+            steps.extend(USERS.map(|user| {
+                Step(
+                    user.to_owned(),
+                    method.to_uppercase(),
+                    path.clone(),
+                    body.clone(),
+                    Value::Null,
+                )
+            }));
+        }
+    }
+    steps
+}
+
+#[test]
+#[ignore = "needs kube-apiserver: make compare-api"]
+fn users_have_the_same_rights_as_in_kube_apiserver() {
+    let folder = TempDir::new().unwrap();
+    let upstream = Upstream::start_with(&flags(&folder).join(" "));
+    // Without this controller, the roles `view`, `edit` and `admin` are empty.
+    let flags = format!(
+        "--master=http://{} --controllers=clusterrole-aggregation --leader-elect=false --secure-port=0",
+        upstream.endpoint
+    );
+    let _manager = Program::start("kube-controller-manager", &flags, folder.path());
+    let get = |path: &str| {
+        Connection::open(&upstream.endpoint)
+            .unwrap()
+            .call(&wire::get(path))
+            .unwrap()
+    };
+    crate::cluster::until("the role admin", || {
+        get(&format!("{RBAC}/clusterroles/admin"))
+            .text()
+            .contains("pods/log")
+    });
+    let text = include_str!("rights.yaml")
+        .replace("$RBAC", RBAC)
+        .replace("$NS", "/api/v1/namespaces/default")
+        .replace("$ANN", &signing_request("ann", "team"))
+        .replace("$BOSS", &signing_request("boss", "system:masters"))
+        .replace("$N2", &signing_request("system:node:n2", "system:nodes"));
+    let [mut steps, later]: [Vec<Step>; 2] = serde_saphyr::from_str(&text).unwrap();
+    steps.extend(every_path(&get("/openapi/v2").json()));
+    steps.extend(later);
+    let mut theirs = Side::new(upstream.stranger());
+    for step in &mut steps {
+        step.4 = theirs.ask(step);
+        // Its caches need a moment, and it remembers a good token for ten seconds.
+        if step.1 != "GET" && !step.2.contains("dryRun") {
+            std::thread::sleep(std::time::Duration::from_millis(
+                if step.1 == "DELETE" && step.0 == "master" {
+                    11_000
+                } else {
+                    100
+                },
+            ));
+        }
+    }
+    eprintln!("rights: {} requests", steps.len());
+    keep("rights", &steps);
+    check(&steps);
+}
+
+#[test]
+fn users_have_the_recorded_rights() {
+    check(&recorded::<Vec<Step>>("rights"));
+}
