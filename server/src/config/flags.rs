@@ -121,7 +121,7 @@ pub(crate) const NODE: &[Flag] = flags! {
     "token-auth-file" Text, "" Works "A file with lines of token,user,uid and, if you like, groups in quotes.";
     "enable-bootstrap-token-auth" Bool, "false" Works "Accept the tokens with which kubeadm joins new nodes.";
     "service-account-issuer" List, "https://kubernetes.default.svc.cluster.local" Works "The issuers of service accounts' tokens. New tokens get the first one.";
-    "service-account-signing-key-file" Text, "" Works "The key that signs those tokens. If not given, the cluster makes one and keeps it in the store.";
+    "service-account-signing-key-file" Text, "" Works "The key that signs those tokens. If not given, the cluster makes one and stores it.";
     "service-account-key-file" List, "" Works "Files with more keys whose tokens are accepted: PEM, or a JSON Web Key Set.";
     "service-account-jwks-uri" Text, "" Works "Where others find the public keys, if not at the issuer.";
     "service-account-max-token-expiration" Duration, "0s" Works "The longest life of a token; 0s for no limit.";

@@ -53,10 +53,12 @@ impl Guard {
         Ok(())
     }
 
-    /// Whether an RPC may be called. A snapshot holds all keys, and whoever may set up users can make one for themselves.
+    /// Whether an RPC may be called. A snapshot holds all keys, and a new member is sent them all. Whoever may set up users can
+    /// make one for themselves.
     pub(super) fn call(self, rpc: Rpc) -> Result<(), Status> {
-        let gives_rights =
-            rpc.rule() == Rule::Root && self.hides && rpc.names().0 == "etcdserverpb.Auth";
+        let gives_rights = rpc.rule() == Rule::Root
+            && self.hides
+            && matches!(rpc.names().0, "etcdserverpb.Auth" | "etcdserverpb.Cluster");
         if gives_rights || rpc == Rpc::Snapshot {
             return self.read(OBJECTS[0], OBJECTS[1]);
         }

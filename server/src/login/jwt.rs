@@ -274,7 +274,7 @@ mod tests {
                     ("sign-method", "RS256"),
                     ("pub-key", other.to_str().unwrap()),
                 ],
-                "its pub-key has no key for its sign-method",
+                "its pub-key has no key in PEM format for its sign-method",
             ),
             (
                 &[

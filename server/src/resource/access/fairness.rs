@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use machinery::access::{ANONYMOUS, MASTERS, User, account_of};
 use machinery::status::{Reason, Status};
 use parking_lot::Mutex;
@@ -18,8 +19,15 @@ use tokio::time::{sleep, timeout};
 const READS: usize = 400;
 const WRITES: usize = 200;
 
-/// How many lists, gets and writes of a flow run at the same time. Writes mostly wait for the disk, and lists compute.
-const SEATS: [usize; 3] = [2, 16, 32];
+/// How many requests of each [`Sort`] a flow runs at the same time. Writes mostly wait for the disk, and lists compute. Large
+/// writes run on a few threads, of which a flow gets one.
+const SEATS: [usize; 4] = [2, 16, 32, 1];
+
+/// How many KiB may wait for the clients of a flow to read them: of long answers, and as many again of watches.
+const UNREAD: usize = 64 * 1024;
+
+/// The most that one answer counts for, so that a huge list leaves room for others.
+const HEAVIEST: usize = UNREAD / 16;
 
 /// How many requests of a flow may run or wait. Each 64 KiB of a body count as one more.
 const QUEUE: usize = 256;
@@ -40,6 +48,7 @@ pub(crate) enum Sort {
     List,
     Get,
     Write,
+    LargeWrite,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -54,7 +63,66 @@ enum Level {
 
 struct Flow {
     queue: Arc<Semaphore>,
-    seats: [Arc<Semaphore>; 3],
+    seats: [Arc<Semaphore>; 4],
+    unread_answers: Arc<Semaphore>,
+    unread_events: Arc<Semaphore>,
+}
+
+/// Counts what a user's clients have not read yet, so that they cannot fill the server's memory. The default counts nothing.
+#[derive(Clone, Default)]
+pub(crate) struct Unread(Option<Arc<Flow>>);
+
+/// Room for unread bytes. It is free again when the last copy is dropped.
+#[derive(Clone)]
+pub(crate) struct Room {
+    _taken: Arc<OwnedSemaphorePermit>,
+}
+
+impl Unread {
+    /// Waits until there is room for an answer. Short ones need none.
+    pub(crate) async fn answer(&self, bytes: usize) -> Option<Room> {
+        let flow = self.0.as_ref().filter(|_| bytes >= UNIT)?;
+        let taken = flow.unread_answers.clone().acquire_many_owned(kib(bytes));
+        let _taken = Arc::new(Box::pin(taken).await.ok()?);
+        Some(Room { _taken })
+    }
+
+    /// Counts events until they are sent. `None` if there is no room: they exist already, so waiting would not help.
+    pub(crate) fn events(&self, bytes: Bytes) -> Option<Bytes> {
+        let Some(flow) = &self.0 else {
+            return Some(bytes);
+        };
+        let taken = flow
+            .unread_events
+            .clone()
+            .try_acquire_many_owned(kib(bytes.len()));
+        Some(Bytes::from_owner(Held(bytes, taken.ok()?)))
+    }
+}
+
+fn kib(bytes: usize) -> u32 {
+    u32::try_from(bytes.div_ceil(1024).min(HEAVIEST)).unwrap_or(u32::MAX)
+}
+
+impl Room {
+    /// The same bytes, which keep the room until the connection has sent them.
+    pub(crate) fn hold(&self, bytes: Bytes) -> Bytes {
+        Bytes::from_owner(Held(bytes, self.clone()))
+    }
+}
+
+struct Held<T>(Bytes, T);
+
+impl<T> AsRef<[u8]> for Held<T> {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl Seat<'_> {
+    pub(crate) fn unread(&self) -> Unread {
+        Unread(self.of_flow.as_ref().map(|(flow, ..)| flow.clone()))
+    }
 }
 
 /// The places of all levels and flows.
@@ -67,7 +135,7 @@ pub(crate) struct Fairness {
 /// The right to run, until it is dropped.
 pub(crate) struct Seat<'a> {
     _place: SemaphorePermit<'a>,
-    _of_flow: Option<(Arc<Flow>, OwnedSemaphorePermit, OwnedSemaphorePermit)>,
+    of_flow: Option<(Arc<Flow>, OwnedSemaphorePermit, OwnedSemaphorePermit)>,
 }
 
 impl Default for Fairness {
@@ -103,7 +171,8 @@ impl Fairness {
             }
             None => (Level::Users, &*user.name),
         };
-        let places = &self.levels[level as usize][usize::from(sort == Sort::Write)];
+        let places = &self.levels[level as usize]
+            [usize::from(matches!(sort, Sort::Write | Sort::LargeWrite))];
         if level == Level::Administrators {
             return take(places);
         }
@@ -136,7 +205,7 @@ impl Fairness {
         };
         Ok(Seat {
             _place: place,
-            _of_flow: Some((flow.clone(), queued, seat)),
+            of_flow: Some((flow.clone(), queued, seat)),
         })
     }
 
@@ -146,11 +215,15 @@ impl Fairness {
             return flow.clone();
         }
         if flows.len() >= FLOWS && flows.len().is_multiple_of(FLOWS) {
-            flows.retain(|_, flow| Arc::strong_count(flow) > 1);
+            flows.retain(|_, flow| {
+                Arc::strong_count(flow) > 1 || Arc::strong_count(&flow.unread_answers) > 1
+            });
         }
         let flow = Arc::new(Flow {
             queue: Arc::new(Semaphore::new(QUEUE)),
             seats: SEATS.map(|seats| Arc::new(Semaphore::new(seats))),
+            unread_answers: Arc::new(Semaphore::new(UNREAD)),
+            unread_events: Arc::new(Semaphore::new(UNREAD)),
         });
         flows.insert(name.to_owned(), flow.clone());
         flow
@@ -162,7 +235,7 @@ pub(crate) fn take(places: &Semaphore) -> Result<Seat<'_>, Status> {
     let place = places.try_acquire().map_err(|_| too_many())?;
     Ok(Seat {
         _place: place,
-        _of_flow: None,
+        of_flow: None,
     })
 }
 
@@ -200,5 +273,21 @@ mod tests {
         assert!(list(&other).now_or_never().unwrap().is_ok());
         drop(running);
         assert!(asked.swap_remove(SEATS[0]).await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn a_user_has_one_large_write_and_a_limit_for_unread_events() {
+        let (fairness, user) = (Fairness::default(), User::of_account("a", "u"));
+        let write =
+            || Box::pin(fairness.seat(&user, IpAddr::from([127, 0, 0, 1]), Sort::LargeWrite, UNIT));
+        let seat = write().await.unwrap();
+        assert!(write().now_or_never().is_none());
+        let (unread, event) = (seat.unread(), Bytes::from(vec![0; 1 << 20]));
+        let mut held: Vec<_> = (0..100)
+            .map_while(|_| unread.events(event.clone()))
+            .collect();
+        assert_eq!(held.len(), 64);
+        held.pop();
+        assert!(unread.events(event).is_some());
     }
 }

@@ -64,7 +64,12 @@ impl Serve for Door {
         };
         let answer = match foreign {
             Ok(()) => self.0.visit(&mut visit).await,
-            Err(refused) => Err(refused),
+            Err(refused) => {
+                if let Some(audit) = &self.0.access.audit {
+                    visit.trail = audit.begin(peer, &visit.asked, None);
+                }
+                Err(refused)
+            }
         };
         match &answer {
             Ok(response) => visit.trail.answered(response.status().as_u16()),

@@ -141,6 +141,7 @@ impl Api {
             "watch" if continues => Sort::Get,
             "list" | "watch" if visit.asked.action().name.is_empty() => Sort::List,
             "list" | "watch" => Sort::Get,
+            _ if request.body.len() >= LARGE_BODY => Sort::LargeWrite,
             _ => Sort::Write,
         };
         self.fairness
@@ -166,11 +167,12 @@ impl Api {
         options::check(&request)?;
         if request.verb == "watch" {
             // Administrators have no queue, so a limit would refuse some of many watches that begin at once.
-            let _seat = match request.pass.user.is_in(machinery::access::MASTERS) {
+            let seat = match request.pass.user.is_in(machinery::access::MASTERS) {
                 true => None,
                 false => Some(self.seat(&request, visit).await?),
             };
-            return self.watch(&request).await;
+            let unread = seat.as_ref().map(Seat::unread).unwrap_or_default();
+            return self.watch(&request, unread).await;
         }
         // Read the body first: a slow client must not take the seat of another request.
         if !visit.asked.is_read() {
@@ -181,7 +183,7 @@ impl Api {
         }
         // Requests that may have to wait for a webhook do not take the seats of others.
         let webhook = self.registry.webhooks.of_kind(&request.kind);
-        let _seat = match &webhook {
+        let seat = match &webhook {
             Some(webhook) => fairness::take(&webhook.places)?,
             None => self.seat(&request, visit).await?,
         };
@@ -192,7 +194,17 @@ impl Api {
         if matches!(request.verb, "create" | "update" | "patch") {
             reply.warnings.extend(without_effect(&request.kind));
         }
-        Ok(reply.into_response(&request.wish))
+        // The request keeps its seat while it waits. So a user who reads nothing is soon refused.
+        let room = seat.unread().answer(reply.length()).await;
+        let response = reply.into_response(&request.wish);
+        Ok(match room {
+            Some(room) => response.map(|body| {
+                Body::Fragile(Box::pin(
+                    body.map_frame(move |frame| frame.map_data(|bytes| room.hold(bytes))),
+                ))
+            }),
+            None => response,
+        })
     }
 
     /// [`Api::fulfil`]. If a custom kind got another definition in the meantime, what the old one refused is tried again.

@@ -60,11 +60,22 @@ pub(super) async fn run(api: &Api) -> Result<(), Status> {
 
 /// Makes the key that signs the tokens of service accounts, unless a flag names one.
 async fn make_key(api: &Api) -> Result<(), Status> {
-    if api.access.settings.signing_key.is_some() || api.registry.look(accounts::KEY)?.is_some() {
+    let stored = api.registry.look(accounts::KEY)?;
+    let mut change = Change::default();
+    if let Some(stored) = stored {
+        // A key that the flags have withdrawn may be stolen. It must not count again after a start without them.
+        if api.account_keys()?.lacks(&stored.bytes) {
+            change
+                .only_at(accounts::KEY, stored.revision)
+                .delete(accounts::KEY);
+            api.registry.commit(change, "").await?;
+        }
+        return Ok(());
+    }
+    if api.access.settings.signing_key.is_some() {
         return Ok(());
     }
     let key = rcgen::KeyPair::generate().map_err(|_| error::no_key())?;
-    let mut change = Change::default();
     change
         .only_at(accounts::KEY, 0)
         .put(accounts::KEY, key.serialize_pem().into(), 0);

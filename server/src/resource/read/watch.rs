@@ -16,12 +16,14 @@ use machinery::table::{self, Include};
 use proto::etcd::mvccpb::Event;
 use proto::etcd::mvccpb::event::EventType;
 use serde_json::{Value, json};
+use store::Record;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::watch;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::pick::{Wanted, node};
 use crate::etcd::Body;
+use crate::resource::access::fairness::{Room, Unread};
 use crate::resource::live::Catalogue;
 use crate::resource::objects::glance::Selection;
 use crate::resource::objects::stored;
@@ -88,8 +90,16 @@ impl Own {
     }
 }
 
+/// The objects with which a watch begins. They are encoded as the client reads.
+struct Initial {
+    records: std::vec::IntoIter<Record>,
+    ends_with_bookmark: bool,
+    _room: Option<Room>,
+}
+
 /// The state of a watch.
 struct Watch {
+    initial: Option<Initial>,
     source: Source,
     /// The prefix of all watched keys.
     prefix: String,
@@ -117,7 +127,11 @@ struct Watch {
 
 impl Api {
     /// Answers a request to watch.
-    pub(crate) async fn watch(&self, request: &Request) -> Result<Response<Body>, Status> {
+    pub(crate) async fn watch(
+        &self,
+        request: &Request,
+        unread: Unread,
+    ) -> Result<Response<Body>, Status> {
         let kind = request.kind.clone();
         let selection = request.selection()?;
         let query = &request.query;
@@ -175,6 +189,13 @@ impl Api {
         } else {
             Vec::new()
         };
+        let initial = Initial {
+            _room: unread
+                .answer(initial.iter().map(|record| record.value().len()).sum())
+                .await,
+            records: initial.into_iter(),
+            ends_with_bookmark: sends_initial == Some(true) && query.is_set("allowWatchBookmarks"),
+        };
         let lasts = match query.number("timeoutSeconds") {
             Some(seconds) if seconds > 0 => Duration::from_secs(seconds.unsigned_abs()),
             _ => {
@@ -191,6 +212,7 @@ impl Api {
             None => HeaderValue::from_static("application/json"),
         };
         let mut watch = Watch {
+            initial: Some(initial),
             source,
             prefix,
             cursor: start,
@@ -215,17 +237,10 @@ impl Api {
             }),
         };
         watch.next_bookmark();
-        let mut lines = Vec::new();
-        for record in &initial {
-            watch.write("ADDED", record.value(), record.mod_revision(), &mut lines)?;
-        }
-        if sends_initial == Some(true) && watch.takes_bookmarks {
-            watch.bookmark(view.revision, true, &mut lines);
-        }
-        watch.send(lines);
-        let frames = stream::unfold(watch, |mut watch| async move {
-            let line = watch.next().await?;
-            Some((Ok(http_body::Frame::data(line)), watch))
+        let frames = stream::unfold((watch, unread), |(mut watch, unread)| async move {
+            // Without room the watch ends, and the client starts a new one from where it was.
+            let lines = unread.events(watch.next().await?)?;
+            Some((Ok(http_body::Frame::data(lines)), (watch, unread)))
         });
         let mut response = Response::new(Body::Other(Box::pin(StreamBody::new(frames))));
         let headers = response.headers_mut();
@@ -276,8 +291,32 @@ impl Watch {
             if self.is_over {
                 return None;
             }
-            self.listen().await;
+            match self.initial.take() {
+                Some(initial) => self.begin(initial).await,
+                None => self.listen().await,
+            }
         }
+    }
+
+    /// Encodes the next of the objects with which the watch begins.
+    async fn begin(&mut self, mut initial: Initial) {
+        let mut lines = Vec::new();
+        while lines.len() < TOGETHER_BYTES {
+            let Some(record) = initial.records.next() else {
+                if initial.ends_with_bookmark {
+                    self.bookmark(self.cursor, true, &mut lines);
+                }
+                return self.send(lines);
+            };
+            if let Err(error) =
+                self.write("ADDED", record.value(), record.mod_revision(), &mut lines)
+            {
+                return self.fail(&error);
+            }
+        }
+        self.send(lines);
+        self.initial = Some(initial);
+        tokio::task::yield_now().await;
     }
 
     /// Joins waiting lines into one frame: copying a few lines costs less than sending a frame for each.

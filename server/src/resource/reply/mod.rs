@@ -127,6 +127,15 @@ impl Reply {
         }
     }
 
+    /// How many bytes it has, or the largest number if that is not known yet.
+    pub(crate) fn length(&self) -> usize {
+        match &self.content {
+            Content::Whole(json) => json.len(),
+            Content::Binary(pieces) => pieces.iter().map(Vec::len).sum(),
+            Content::Items(_) => usize::MAX,
+        }
+    }
+
     /// A list in protobuf, in pieces.
     pub(crate) fn binary(code: StatusCode, pieces: Vec<Vec<u8>>) -> Self {
         Self::new(code, Content::Binary(pieces))

@@ -45,6 +45,7 @@ fn on_etcds_port_only_a_certificate_or_a_user_reads_objects() {
         &save,
         "user add root:a",
         "auth enable",
+        "member add spy --learner --peer-urls=http://127.0.0.1:1",
     ] {
         let said = ctl(&stranger, words);
         assert!(

@@ -37,3 +37,53 @@ fn a_flood_fills_only_the_queue_of_its_own_user() {
         api.send(&get(CONFIG_MAPS).by(&flooder)).status == 200
     });
 }
+
+#[test]
+fn a_user_who_reads_no_answers_cannot_fill_the_memory() {
+    let api = Api::start();
+    let tenant = api.account("tenant");
+    api.create(
+        &format!("{RBAC}/clusterrolebindings"),
+        &binding("tenant", "view"),
+    );
+    for number in 0..10 {
+        let mut large = config_map(&format!("m{number}"));
+        large["data"] = serde_json::json!({ "a": "x".repeat(1_000_000) });
+        api.create(CONFIG_MAPS, &large);
+    }
+    let status = format!("/proc/{}/status", api.node.lock().unwrap().pid());
+    let peak_mib = || {
+        let status = std::fs::read_to_string(&status).unwrap();
+        let mut words = status
+            .split_whitespace()
+            .skip_while(|word| *word != "VmHWM:");
+        words.nth(1).unwrap().parse::<u64>().unwrap() / 1024
+    };
+    for request in [
+        get(format!("{CONFIG_MAPS}?watch=1")).by(&tenant),
+        get(CONFIG_MAPS).accept(crate::wire::PROTOBUF).by(&tenant),
+    ] {
+        let before = peak_mib();
+        let mut stalled = Vec::new();
+        while api
+            .send(&get(format!("{CONFIG_MAPS}/absent")).by(&tenant))
+            .status
+            != 429
+        {
+            assert!(stalled.len() < 400, "nothing is refused");
+            stalled.push(api.connect());
+            stalled.last_mut().unwrap().write(&request).unwrap();
+        }
+        api.read(CONFIG_MAPS);
+        // All of them would take 3,000 MiB.
+        assert!(
+            peak_mib() < before + 400,
+            "{before} MiB, then {}",
+            peak_mib()
+        );
+        drop(stalled);
+        crate::cluster::until("an empty queue", || {
+            api.send(&get(CONFIG_MAPS).by(&tenant)).status == 200
+        });
+    }
+}

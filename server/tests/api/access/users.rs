@@ -173,6 +173,12 @@ fn tokens_outlive_a_restart_and_a_change_of_the_key_until_the_old_key_is_withdra
         [api.name_of(&old).as_deref(), api.name_of(&new).as_deref()],
         [None, ROBOT]
     );
+
+    // The old key may be stolen, so it does not come back when somebody forgets the flags.
+    crate::cluster::until("the end of the old key", || {
+        api.stored("/registry/holdfast/signing-key").is_empty()
+    });
+    assert_eq!(api.restart_with(&[]).name_of(&old), None);
 }
 
 #[test]

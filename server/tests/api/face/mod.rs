@@ -121,7 +121,7 @@ fn a_browser_shows_nodes_kinds_changes_and_the_history_of_an_object() {
     let revision = changed["metadata"]["resourceVersion"].as_str().unwrap();
     let modified = ["modified", "ConfigMap", "default/paint", revision];
     browser.wait_for(&has_row("changes", &modified));
-    browser.wait_for(&format!("{kinds}.includes('ConfigMap 2')"));
+    browser.wait_for(&format!("{kinds}.includes('ConfigMap 3')"));
     let newest = browser.evaluate(&format!("{}[0]", rows("changes")));
     assert!(
         newest.as_str().unwrap().contains("default/brush"),
@@ -169,7 +169,7 @@ fn a_browser_shows_nodes_kinds_changes_and_the_history_of_an_object() {
 
     // A click on a kind lists its objects.
     browser.evaluate("[...document.querySelectorAll('#kinds button')].find((kind) => kind.innerText.includes('ConfigMap')).click()");
-    browser.wait_for("document.querySelector('#kinds .objects')?.innerText === 'default/brush'");
+    browser.wait_for("document.querySelector('#kinds .objects')?.innerText.startsWith('default/brush\\nkube-system/')");
     browser.evaluate("document.querySelector('#filter').value = 'brush'; document.querySelector('#filter').dispatchEvent(new Event('input'))");
     assert_eq!(browser.evaluate(&format!("{}.length", rows("changes"))), 1);
 

@@ -216,7 +216,13 @@ fn passwords_and_tokens_appear_in_no_log_page_snapshot_or_dump() {
     let serves = format!("--listen-api-urls=http://{api}");
     // Every request takes long enough to be logged.
     let slow = "--warning-unary-request-duration=1ns";
-    let flags = [CHEAP, "--log-level=debug", slow, &serves];
+    let flags = [
+        CHEAP,
+        "--log-level=debug",
+        "--guard-registry=false",
+        slow,
+        &serves,
+    ];
     let node = Node::start_with(&data, &flags);
     let endpoint = &node.endpoint;
     add_user(endpoint, "", "ann", Some(("READ", ["a", "b"])));

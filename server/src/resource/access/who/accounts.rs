@@ -45,6 +45,12 @@ impl Keys {
         })
     }
 
+    /// Whether the tokens of a private key are refused.
+    pub(crate) fn lacks(&self, pem: &[u8]) -> bool {
+        PrivateKey::read(pem)
+            .is_some_and(|key| self.public.iter().all(|one| one.id != key.public.id))
+    }
+
     /// A token with these claims. None if there is no key yet.
     pub(crate) fn sign(&self, claims: &Value) -> Option<String> {
         self.private.as_ref()?.token(claims)

@@ -59,7 +59,11 @@ pub(crate) async fn discovery(session: &Session) -> Result<()> {
 /// Each kind with its verbs.
 fn offered(discovery: &Discovery) -> Vec<String> {
     let mut all = Vec::new();
-    for group in discovery.groups() {
+    // Other works define their kinds meanwhile.
+    for group in discovery
+        .groups()
+        .filter(|group| !group.name().ends_with("example.com"))
+    {
         for (resource, can) in group.resources_by_stability() {
             let mut verbs = can.operations;
             verbs.sort();
