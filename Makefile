@@ -277,7 +277,7 @@ bench-api: setup
 # What server-side apply, managed fields, rules in CEL and a thousand definitions cost.
 bench-objects: setup etcd kubernetes
 	cargo build --profile dist --locked -p holdfast-server -p holdfast-benches
-	target/dist/holdfast-bench objects --rounds $(ROUNDS) $(FLAGS) --json target/objects.json --markdown target/objects.md
+	target/dist/holdfast-bench objects $(FLAGS) --json target/objects.json --markdown target/objects.md
 
 # What roles and tokens add to a request, and what one user's flood does to another.
 bench-access: setup etcd kubernetes

@@ -706,7 +706,7 @@ impl MemoryBudget {
         }
         let memtables = (total / 4).min(64 * MIB);
         let ring = (total / 16).min(16 * MIB);
-        let log_tail = ring;
+        let log_tail = (total / 16).min(4 * MIB);
         let block_cache = total / 8;
         let rest = total / 8;
         let values = total - memtables - ring - log_tail - block_cache - rest;

@@ -347,6 +347,7 @@ impl Machine {
             self.operations.add(answer);
         }
         self.recall_missed();
+        self.strip_large(&changes);
         self.strip_beyond_budget();
         self.publish();
         Ok(Outcome {
@@ -426,9 +427,11 @@ impl Machine {
     /// Puts a record in place of its stripped tip, if that is still the newest version.
     fn recall(&mut self, record: Record) {
         let tip = self.twin.working().get(record.key());
-        if tip.is_some_and(|tip| {
-            tip.record().is_none() && tip.mod_revision() == record.mod_revision()
-        }) {
+        if !self.is_too_large(&record)
+            && tip.is_some_and(|tip| {
+                tip.record().is_none() && tip.mod_revision() == record.mod_revision()
+            })
+        {
             self.twin.insert(Tip::from(record));
         }
     }
@@ -438,6 +441,25 @@ impl Machine {
         let budget = self.cache.budget;
         let left = budget.saturating_sub(self.twin.index_bytes());
         left.max(budget / 8)
+    }
+
+    /// Large values come into memory only while a quarter of the room is enough. So they cannot push out the many small ones,
+    /// which gain far more from being there.
+    fn is_too_large(&self, record: &Record) -> bool {
+        const LARGE: usize = 128 * 1024;
+        record.encoded().len() >= LARGE && self.twin.cached_bytes() > self.room_for_values() / 4
+    }
+
+    fn strip_large(&mut self, sets: &[Arc<ChangeSet>]) {
+        for change in sets.iter().flat_map(|set| &set.changes) {
+            if self.is_too_large(&change.record)
+                && let Some(tip) = self.twin.working().get(change.record.key())
+                && tip.is_strippable()
+            {
+                let stripped = tip.strip(&mut self.scratch);
+                self.twin.insert(stripped);
+            }
+        }
     }
 
     /// Strips values leaf by leaf, until the rest fits. Skips leaves that were used since the clock hand last passed.

@@ -3,29 +3,22 @@
 use std::collections::HashMap;
 
 use base64::Engine as _;
+use serde::Serialize;
 use serde_json::{Value, json};
 use sha2::Digest as _;
 
 use crate::kind::{Kind, Kinds, Subresource};
 
-/// `APIGroupDiscoveryList` of the core (for `/api`) or of all other groups (for `/apis`).
-pub fn aggregated(kinds: &Kinds, is_core: bool) -> Value {
-    let items: Vec<Value> = tree(kinds)
-        .into_iter()
-        .filter(|group| group.name.is_empty() == is_core)
-        .map(|group| {
-            let mut metadata = json!({});
-            put_text(&mut metadata, "name", group.name);
-            let versions = group.versions.iter().map(aggregated_version);
-            json!({ "metadata": metadata, "versions": versions.collect::<Value>() })
-        })
-        .collect();
-    json!({
-        "kind": "APIGroupDiscoveryList",
-        "apiVersion": "apidiscovery.k8s.io/v2",
-        "metadata": {},
-        "items": items,
-    })
+/// `APIGroupDiscoveryList` of the core (for `/api`) or of all other groups (for `/apis`). It may list thousands of kinds, so it
+/// is written as JSON at once, without a tree.
+pub fn aggregated(kinds: &Kinds, is_core: bool) -> String {
+    let mut groups = tree(kinds);
+    groups.retain(|group| group.name.is_empty() == is_core);
+    let items: Vec<_> = groups.iter().map(Listed::of).collect();
+    let items = serde_json::to_string(&items).unwrap_or_default();
+    format!(
+        r#"{{"kind":"APIGroupDiscoveryList","apiVersion":"apidiscovery.k8s.io/v2","metadata":{{}},"items":{items}}}"#
+    )
 }
 
 /// `/api`: `APIVersions`.
@@ -149,51 +142,103 @@ fn tree(kinds: &Kinds) -> Vec<Group<'_>> {
     groups
 }
 
-fn aggregated_version(version: &Version<'_>) -> Value {
-    let resources = version.kinds.iter().map(|kind| aggregated_resource(kind));
-    json!({
-        "version": version.name,
-        "resources": resources.collect::<Value>(),
-        "freshness": "Current",
-    })
+/// A group in the aggregated form.
+#[derive(Serialize)]
+struct Listed<'a> {
+    metadata: Value,
+    versions: Vec<ListedVersion<'a>>,
 }
 
-fn aggregated_resource(kind: &Kind) -> Value {
-    // Upstream leaves group and version empty where they are those of the place, except for custom kinds; clients fill
-    // them in.
-    let (group, version) = match kind.custom {
-        Some(_) => (kind.group.as_str(), kind.version.as_str()),
-        None => ("", ""),
-    };
-    let mut resource = json!({
-        "resource": kind.plural,
-        "responseKind": response_kind(group, version, &kind.kind),
-        "scope": if kind.namespaced { "Namespaced" } else { "Cluster" },
-        "singularResource": kind.singular,
-        "verbs": kind.verbs,
-    });
-    put_list(&mut resource, "shortNames", &kind.short_names);
-    put_list(&mut resource, "categories", &kind.categories);
-    let parts = kind.subresources.iter().map(|part| {
-        json!({
-            "subresource": part.name,
-            "responseKind": response_kind(
-                part.group.as_deref().unwrap_or(group),
-                part.version.as_deref().unwrap_or(version),
-                part.kind.as_deref().unwrap_or(&kind.kind),
-            ),
-            "verbs": part.verbs,
-        })
-    });
-    let parts: Vec<Value> = parts.collect();
-    if !parts.is_empty() {
-        resource["subresources"] = Value::Array(parts);
+#[derive(Serialize)]
+struct ListedVersion<'a> {
+    version: &'a str,
+    resources: Vec<Resource<'a>>,
+    freshness: &'a str,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Resource<'a> {
+    resource: &'a str,
+    response_kind: Answered<'a>,
+    scope: &'a str,
+    singular_resource: &'a str,
+    verbs: &'a [String],
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    short_names: &'a [String],
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    categories: &'a [String],
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    subresources: Vec<Part<'a>>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Part<'a> {
+    subresource: &'a str,
+    response_kind: Answered<'a>,
+    verbs: &'a [String],
+}
+
+#[derive(Serialize)]
+struct Answered<'a> {
+    group: &'a str,
+    version: &'a str,
+    kind: &'a str,
+}
+
+impl<'a> Listed<'a> {
+    fn of(group: &Group<'a>) -> Self {
+        let mut metadata = json!({});
+        put_text(&mut metadata, "name", group.name);
+        let versions = group.versions.iter().map(|version| ListedVersion {
+            version: version.name,
+            resources: version.kinds.iter().copied().map(Resource::of).collect(),
+            freshness: "Current",
+        });
+        Self {
+            metadata,
+            versions: versions.collect(),
+        }
     }
-    resource
 }
 
-fn response_kind(group: &str, version: &str, kind: &str) -> Value {
-    json!({ "group": group, "version": version, "kind": kind })
+impl<'a> Resource<'a> {
+    fn of(kind: &'a Kind) -> Self {
+        // Upstream leaves group and version empty where they are those of the place, except for custom kinds; clients fill
+        // them in.
+        let (group, version) = match kind.custom {
+            Some(_) => (kind.group.as_str(), kind.version.as_str()),
+            None => ("", ""),
+        };
+        let parts = kind.subresources.iter().map(|part| Part {
+            subresource: &part.name,
+            response_kind: Answered {
+                group: part.group.as_deref().unwrap_or(group),
+                version: part.version.as_deref().unwrap_or(version),
+                kind: part.kind.as_deref().unwrap_or(&kind.kind),
+            },
+            verbs: &part.verbs,
+        });
+        Self {
+            resource: &kind.plural,
+            response_kind: Answered {
+                group,
+                version,
+                kind: &kind.kind,
+            },
+            scope: if kind.namespaced {
+                "Namespaced"
+            } else {
+                "Cluster"
+            },
+            singular_resource: &kind.singular,
+            verbs: &kind.verbs,
+            short_names: &kind.short_names,
+            categories: &kind.categories,
+            subresources: parts.collect(),
+        }
+    }
 }
 
 fn plain_group(group: &Group<'_>) -> Value {
@@ -408,7 +453,7 @@ mod tests {
 
     #[test]
     fn the_core_group_has_a_separate_aggregated_list() {
-        let core = aggregated(Kinds::builtin(), true);
+        let core = serde_json::from_str::<Value>(&aggregated(Kinds::builtin(), true)).unwrap();
         assert_eq!(core["kind"], "APIGroupDiscoveryList");
         assert_eq!(core["apiVersion"], "apidiscovery.k8s.io/v2");
         assert_eq!(core["items"].as_array().unwrap().len(), 1);
@@ -432,7 +477,7 @@ mod tests {
         let nodes = find(&version["resources"], "resource", "nodes");
         assert_eq!(nodes["scope"], "Cluster");
 
-        let others = aggregated(Kinds::builtin(), false);
+        let others = serde_json::from_str::<Value>(&aggregated(Kinds::builtin(), false)).unwrap();
         let apps = &others["items"][1];
         assert_eq!(apps["metadata"]["name"], "apps");
         let items = others["items"].as_array().unwrap();

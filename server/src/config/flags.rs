@@ -132,7 +132,7 @@ pub(crate) const NODE: &[Flag] = flags! {
     "oidc-client-id" Text, "" Works "The audience that its tokens must have.";
     "oidc-ca-file" Text, "" Works "CA of the issuer's certificate; those of the system if not given.";
     "oidc-username-claim" Text, "sub" Works "The claim with the user's name.";
-    "oidc-username-prefix" Text, "" Works "Put before that name; - for nothing. If not given: the issuer and #, except for the claim email.";
+    "oidc-username-prefix" Text, "" Works "Put before that name; - for nothing. Default: the issuer and #, unless the claim is email.";
     "oidc-groups-claim" Text, "" Works "The claim with the user's groups.";
     "oidc-groups-prefix" Text, "" Works "Put before each group.";
     "oidc-required-claim" List, "" Works "Claims that a token must have, as claim=value,...";

@@ -177,7 +177,7 @@ impl Core {
             self.tell_live(&sets, after, last)?;
         }
         for set in sets {
-            self.ring.push(set);
+            self.ring.push(set, self.slow() > 0);
         }
         self.reach(last);
         Ok(())
@@ -463,11 +463,15 @@ impl Core {
         alone.into_iter().for_each(Waker::wake);
     }
 
+    /// How many watchers are behind or stuck.
+    fn slow(&self) -> usize {
+        self.watchers.len() - self.live - self.waiting.len()
+    }
+
     fn count(&self) {
         let stats = &self.shared.stats;
         stats.watchers.store(self.watchers.len(), Ordering::Relaxed);
-        let slow = self.watchers.len() - self.live - self.waiting.len();
-        stats.slow_watchers.store(slow, Ordering::Relaxed);
+        stats.slow_watchers.store(self.slow(), Ordering::Relaxed);
         stats.ring_bytes.store(self.ring.bytes(), Ordering::Relaxed);
     }
 

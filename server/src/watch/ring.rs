@@ -21,11 +21,16 @@ impl Ring {
         }
     }
 
-    /// Appends the next revision; the oldest make room.
-    pub(super) fn push(&mut self, set: Arc<ChangeSet>) {
+    /// Appends the next revision; the oldest make room. While no watcher lags, the ring takes only a quarter of its limit.
+    pub(super) fn push(&mut self, set: Arc<ChangeSet>, is_needed: bool) {
+        let limit = if is_needed {
+            self.limit
+        } else {
+            self.limit / 4
+        };
         self.bytes += weight(&set);
         self.sets.push_back(set);
-        while self.bytes > self.limit {
+        while self.bytes > limit {
             let Some(oldest) = self.sets.pop_front() else {
                 break;
             };

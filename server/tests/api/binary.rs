@@ -40,9 +40,10 @@ fn frame(watch: &mut Watch) -> Vec<u8> {
 fn event(what: &str, object: &Value) -> Vec<u8> {
     let json = object.to_string();
     let of = Typed::named_by(json.as_bytes()).unwrap();
-    let mut out = Vec::new();
+    let (mut encoded, mut out) = (Vec::new(), Vec::new());
     let mut writer = Writer::default();
-    writer.event(what, of, json.as_bytes(), &mut out).unwrap();
+    writer.object(of, json.as_bytes(), &mut encoded).unwrap();
+    machinery::encode::protobuf::event(what, &encoded, &mut out);
     out.split_off(4)
 }
 

@@ -347,6 +347,30 @@ fn values_beyond_the_budget_leave_memory_and_come_back_when_read() {
 }
 
 #[test]
+fn large_values_take_only_a_quarter_of_the_budget() {
+    let options = Options {
+        value_budget_bytes: 4_000_000,
+    };
+    let mut machine = Machine::open(Arc::new(MemoryEngine::new()), options).unwrap();
+    let value = "v".repeat(200_000);
+    for number in 0..15 {
+        apply(
+            &mut machine,
+            vec![Op::Put(put(&format!("key{number:03}"), &value))],
+        );
+        let answer = read(&machine, &range("key", "kez")).unwrap();
+        assert!(
+            answer
+                .records
+                .iter()
+                .all(|record| record.value() == value.as_bytes())
+        );
+    }
+    let cached = machine.reader().view().cached_bytes;
+    assert!((800_000..1_300_000).contains(&cached), "{cached}");
+}
+
+#[test]
 fn a_value_read_through_an_old_view_does_not_replace_a_newer_one() {
     let engine = Arc::new(MemoryEngine::new());
     let options = Options {

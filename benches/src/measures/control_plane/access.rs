@@ -24,7 +24,7 @@ pub(crate) const COMMAND: Command = Command {
     help: &[
         "\
 server CPU of a get for three users, and its latency beside a flood, on one node of Holdfast and on kube-apiserver with etcd
-  --rounds N          times that each is measured (9)",
+  --rounds N          times that each is measured (51)",
         super::PROGRAMS,
         report::HELP,
     ],
@@ -51,7 +51,7 @@ const PROBE: Duration = Duration::from_secs(3);
 
 fn main(args: &Args) -> Result<()> {
     report::prepare(args)?;
-    let rounds: u32 = args.value("rounds")?.unwrap_or(9);
+    let rounds: u32 = args.value("rounds")?.unwrap_or(51);
     let names = args.choice("servers", &SERVERS)?;
     let (setup, conditions) = Setup::new(args, &names, None)?;
     let mut found = Vec::new();

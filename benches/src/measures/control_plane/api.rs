@@ -20,7 +20,7 @@ const PARTS: u32 = 10;
 
 /// How many clients make calls at once, and for how long.
 pub(super) const CLIENTS: usize = 64;
-const FLOOD: Duration = Duration::from_secs(3);
+const FLOOD: Duration = Duration::from_millis(500);
 
 /// A request. A `PATCH` is an apply.
 pub(super) struct Call {

@@ -1,9 +1,10 @@
 //! What single requests cost a Kubernetes API: applies, updates with owners and rules, and very many definitions.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use http::Method;
+use rustix::process::Signal;
 use serde_json::{Map, Value, json};
 
 use super::api::{self, Call, DEPLOYMENTS};
@@ -11,6 +12,7 @@ use super::plane::{Plane, Setup};
 use super::{HOLDFAST, SERVERS};
 use crate::args::{Args, Command};
 use crate::report::{self, Found, Goal, Layout, Limit, Report};
+use crate::servers::Server;
 
 /// `holdfast-bench objects`.
 pub(crate) const COMMAND: Command = Command {
@@ -19,7 +21,7 @@ pub(crate) const COMMAND: Command = Command {
     help: &[
         "\
 server CPU of single requests, on one node of Holdfast and on kube-apiserver with etcd; prints a table
-  --rounds N          times that each request is measured (5)
+  --rounds N          times that each request is measured (21)
   --definitions N     definitions with five versions each, which only Holdfast gets (1000)",
         super::PROGRAMS,
         report::HELP,
@@ -37,6 +39,8 @@ const MEMORY: &str = "memory with them, MB";
 const DISCOVERY: &str = "first discovery after a change, ms";
 const OPENAPI: &str = "first index of OpenAPI after a change, ms";
 
+const START: &str = "a restart serves them after, s";
+
 const GOALS: &[Goal] = &[
     (APPLY, "", Limit::AtMost(150.0)),
     (OWNERS, "", Limit::AtMost(15.0)),
@@ -45,6 +49,7 @@ const GOALS: &[Goal] = &[
     (MEMORY, "", Limit::AtMost(300.0)),
     (DISCOVERY, "", Limit::AtMost(50.0)),
     (OPENAPI, "", Limit::AtMost(50.0)),
+    (START, "", Limit::AtMost(2.0)),
 ];
 
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
@@ -53,7 +58,7 @@ const RULED: &str = "/apis/ruled.example.com/v1/namespaces/default/k0s";
 fn main(args: &Args) -> Result<()> {
     report::prepare(args)?;
     let (rounds, definitions) = (
-        args.value("rounds")?.unwrap_or(5),
+        args.value("rounds")?.unwrap_or(21),
         args.value("definitions")?.unwrap_or(1000),
     );
     let names = args.choice("servers", &SERVERS)?;
@@ -66,8 +71,10 @@ fn main(args: &Args) -> Result<()> {
         };
         setup.run(server, |plane| requests(plane, rounds, &mut note))?;
         if server == HOLDFAST && definitions > 0 {
-            setup.run(server, |plane| {
-                many_definitions(plane, definitions, &mut note)
+            setup.run_holdfast(|plane, holdfast| {
+                many_definitions(plane, definitions, &mut note)?;
+                note(START, restart(plane, holdfast)?);
+                Ok(())
             })?;
         }
     }
@@ -97,7 +104,7 @@ fn requests(plane: &mut Plane, rounds: u32, note: &mut dyn FnMut(&str, f64)) -> 
         DEFINITIONS,
         &definition("ruled.example.com", 0, 1, &ruled_schema()),
     )?;
-    plane.rest(std::time::Duration::from_secs(6))?;
+    plane.rest(Duration::from_secs(6))?;
     for client in 0..api::CLIENTS {
         for kind in ["owned", "unowned"] {
             plane.api.create(
@@ -188,6 +195,24 @@ fn many_definitions(plane: &mut Plane, count: u32, note: &mut dyn FnMut(&str, f6
     }
     note(MEMORY, plane.server_usage()?.rss_kib as f64 * 1024.0 / 1e6);
     Ok(())
+}
+
+/// Seconds from the start of the process until it lists a custom kind.
+fn restart(plane: &mut Plane, holdfast: &mut Server) -> Result<f64> {
+    let pause = || std::thread::sleep(Duration::from_millis(10));
+    holdfast.signal(Signal::TERM)?;
+    while !holdfast.has_ended()? {
+        pause();
+    }
+    let begin = Instant::now();
+    holdfast.spawn_again()?;
+    while let Err(error) = plane.api.call(Call::get("/apis/g0.example.com/v1/k0s")) {
+        if begin.elapsed() > Duration::from_secs(60) {
+            return Err(error);
+        }
+        pause();
+    }
+    Ok(begin.elapsed().as_secs_f64())
 }
 
 fn definition(group: &str, number: u32, versions: u32, spec: &Value) -> Value {

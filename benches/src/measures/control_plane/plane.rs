@@ -139,12 +139,7 @@ impl<'a> Setup<'a> {
         work: impl FnOnce(&mut Plane) -> Result<T>,
     ) -> Result<T> {
         if server == HOLDFAST {
-            let authority = format!("--api-cert-dir={}", self.certificates.folder.display());
-            let side = Side::new(Kind::Api, self.args)?;
-            return side.run(&self.folder, &[authority], |holdfast: &mut Server| {
-                let address = holdfast.encrypted_api()?;
-                work(&mut self.start(address, vec![holdfast.pid()], None)?)
-            });
+            return self.run_holdfast(|plane, _| work(plane));
         }
         let side = Side::new(Kind::Etcd, self.args)?.with_tls(&self.certificates);
         side.run(&self.folder, &[], |etcd: &mut Server| {
@@ -152,6 +147,22 @@ impl<'a> Setup<'a> {
             let apiserver = self.apiserver(address, &etcd.endpoint().url())?;
             let pids = vec![apiserver.pid(), etcd.pid()];
             work(&mut self.start(address, pids, Some(apiserver))?)
+        })
+    }
+
+    /// The same on Holdfast, which `work` may start again.
+    pub(super) fn run_holdfast<T>(
+        &self,
+        work: impl FnOnce(&mut Plane, &mut Server) -> Result<T>,
+    ) -> Result<T> {
+        let authority = format!("--api-cert-dir={}", self.certificates.folder.display());
+        let side = Side::new(Kind::Api, self.args)?;
+        side.run(&self.folder, &[authority], |holdfast: &mut Server| {
+            let address = holdfast.encrypted_api()?;
+            work(
+                &mut self.start(address, vec![holdfast.pid()], None)?,
+                holdfast,
+            )
         })
     }
 

@@ -1,12 +1,12 @@
 //! The kinds that a definition serves.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use serde_json::{Value, json};
 
 use super::{Conversion, Custom, Document, Scale, Validations, Version, VersionRank};
 use crate::kind::{GroupVersion, Kind, NameRule, Subresource};
-use crate::schema::Schema;
 use crate::table;
 use crate::validate::Place;
 
@@ -26,7 +26,8 @@ const VERBS: [&str; 8] = [
 const PART_VERBS: [&str; 3] = ["get", "patch", "update"];
 
 /// One kind for each served version, in the order of discovery. None if the definition is not established.
-pub fn kinds(definition: &Value, revision: i64) -> Vec<Kind> {
+/// `schemas` are those that [`super::without_schemas`] has taken out of it, if any.
+pub fn kinds(definition: &Value, schemas: &[&str], revision: i64) -> Vec<Kind> {
     let definition = Place::whole(definition);
     if !super::definition::is_true(&definition, "Established") {
         return Vec::new();
@@ -35,17 +36,17 @@ pub fn kinds(definition: &Value, revision: i64) -> Vec<Kind> {
     let mut versions: Vec<Place<'_>> = definition.at("spec.versions").items().collect();
 
     versions.sort_by(|one, other| rank(one).cmp(&rank(other)));
-    let mut known: Vec<(&Value, Arc<Schema>, Document)> = Vec::new();
+    let mut known: Vec<(Cow<'_, str>, Document)> = Vec::new();
     let (mut all, mut served) = (Vec::new(), Vec::new());
     for version in &versions {
         let written = version.at("schema.openAPIV3Schema").value;
-        let same = known.iter().find(|(of, ..)| *of == written).cloned();
-        let (_, schema, document) = same.unwrap_or_else(|| {
-            let schema = Arc::new(super::schema(written));
-            let made = (written, schema, Document::of(written));
-            known.push(made.clone());
-            made
-        });
+        let taken = written
+            .as_u64()
+            .and_then(|number| schemas.get(usize::try_from(number).ok()?));
+        let text = taken.map_or_else(|| written.to_string().into(), |text| Cow::Borrowed(*text));
+        let same = known.iter().find(|(of, _)| *of == text);
+        let schema = same.map_or_else(|| Document::of_text(&text), |(_, schema)| schema.clone());
+        known.push((text, schema.clone()));
         all.push(Version {
             api_version: format!(
                 "{}/{}",
@@ -56,11 +57,11 @@ pub fn kinds(definition: &Value, revision: i64) -> Vec<Kind> {
             replicas: scale(&version.at("subresources.scale")).map(|scale| scale.wanted),
         });
         if version.at("served").is_true() {
-            served.push((version, schema, document));
+            served.push((version, schema));
         }
     }
     let all: Arc<[Version]> = all.into();
-    let kind = |(version, schema, document)| maker.kind(version, schema, document, all.clone());
+    let kind = |(version, schema)| maker.kind(version, schema, all.clone());
     served.into_iter().map(kind).collect()
 }
 
@@ -102,13 +103,7 @@ impl<'a> Maker<'a> {
         }
     }
 
-    fn kind(
-        &self,
-        version: &Place<'_>,
-        schema: Arc<Schema>,
-        document: Document,
-        versions: Arc<[Version]>,
-    ) -> Kind {
+    fn kind(&self, version: &Place<'_>, schema: Document, versions: Arc<[Version]>) -> Kind {
         let text = |name: &str| self.names.at(name).text().to_owned();
         let texts = |name: &str| strings(self.names.at(name).texts());
         let (group, name) = (self.spec.at("group").text(), version.at("name").text());
@@ -123,7 +118,6 @@ impl<'a> Maker<'a> {
             definition: self.name.to_owned(),
             revision: self.revision,
             schema,
-            document,
             validations: Validations::default(),
             columns: columns(version.at("additionalPrinterColumns").value),
             scale: scale(&version.at("subresources.scale")),
@@ -277,7 +271,7 @@ status:
 
     #[test]
     fn a_definition_serves_its_versions() {
-        let kinds = kinds(&definition(), 7);
+        let kinds = kinds(&definition(), &[], 7);
         let versions: Vec<&str> = kinds.iter().map(|kind| &*kind.version).collect();
         assert_eq!(versions, ["v1", "v1beta1"]);
         let [stable, beta] = &kinds[..] else { panic!() };
@@ -292,7 +286,10 @@ status:
             stable.custom.as_ref().unwrap(),
             beta.custom.as_ref().unwrap(),
         );
-        assert!(Arc::ptr_eq(&one.schema, &other.schema));
+        assert!(std::ptr::eq(
+            &raw const *one.schema,
+            &raw const *other.schema
+        ));
         assert_eq!(
             (one.revision, &*one.definition),
             (7, "crontabs.stable.example.com")
@@ -313,8 +310,8 @@ status:
     fn definitions_that_are_not_established_serve_nothing() {
         let mut definition = definition();
         definition["status"]["conditions"][0]["status"] = json!("False");
-        assert!(kinds(&definition, 1).is_empty());
-        assert!(kinds(&Value::Null, 1).is_empty());
+        assert!(kinds(&definition, &[], 1).is_empty());
+        assert!(kinds(&Value::Null, &[], 1).is_empty());
     }
 
     #[test]
@@ -322,7 +319,7 @@ status:
         let mut definition = definition();
         let conditions = definition["status"]["conditions"].as_array_mut().unwrap();
         conditions.push(json!({ "type": "Terminating", "status": "True" }));
-        let kinds = kinds(&definition, 1);
+        let kinds = kinds(&definition, &[], 1);
         assert!(kinds[0].custom.as_ref().unwrap().is_ending);
         assert_eq!(
             kinds[0].verbs,
@@ -332,7 +329,7 @@ status:
 
     #[test]
     fn discovery_shows_custom_kinds_as_upstream_does() {
-        let all = Kinds::builtin().with(kinds(&definition(), 1).into_iter().map(Arc::new));
+        let all = Kinds::builtin().with(kinds(&definition(), &[], 1).into_iter().map(Arc::new));
         let verbs = [
             "delete",
             "deletecollection",
@@ -362,7 +359,7 @@ status:
                 },
             ])
         );
-        let groups = discovery::aggregated(&all, false);
+        let groups = serde_json::from_str::<Value>(&discovery::aggregated(&all, false)).unwrap();
         let last = groups["items"].as_array().unwrap().last().unwrap();
         assert_eq!(last["metadata"]["name"], "stable.example.com");
         let versions = last["versions"].as_array().unwrap().iter();
@@ -382,7 +379,7 @@ status:
             definition["spec"]["group"] = json!(group);
             definition["spec"]["versions"][2]["name"] = json!(version);
             definition["spec"]["versions"][0]["served"] = json!(false);
-            kinds(&definition, 1).into_iter().map(Arc::new)
+            kinds(&definition, &[], 1).into_iter().map(Arc::new)
         };
         let customs = of("a.io", "v2")
             .chain(of("b.io", "v1"))
@@ -396,7 +393,8 @@ status:
         };
         let plain = discovery::groups(&all);
         assert_eq!(names(&plain["groups"], "/name"), ["b.io", "c.io", "a.io"]);
-        let aggregated = discovery::aggregated(&all, false);
+        let aggregated =
+            serde_json::from_str::<Value>(&discovery::aggregated(&all, false)).unwrap();
         assert_eq!(
             names(&aggregated["items"], "/metadata/name"),
             ["a.io", "b.io", "c.io"]

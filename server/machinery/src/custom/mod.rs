@@ -31,7 +31,7 @@ use serde_json::Value;
 
 pub use check::{created, follow_rules, updated};
 pub use convert::{Conversion, Review, in_place};
-pub use document::Document;
+pub use document::{Document, without_schemas};
 pub use fill::fill;
 pub use formats::Check;
 pub(crate) use formats::has_format;
@@ -57,9 +57,7 @@ pub struct Custom {
     /// The revision of its definition. Objects that were written later have been completed by this schema.
     pub revision: i64,
     /// The schema of its objects, with `apiVersion`, `kind` and `metadata`. All versions with the same schema share it.
-    pub schema: Arc<Schema>,
-    /// The same as people wrote it.
-    pub document: Document,
+    pub schema: Document,
     /// Its rules in CEL.
     pub validations: Validations,
     /// The columns of its tables.
@@ -105,7 +103,7 @@ pub struct Version {
     /// With its group.
     pub api_version: String,
     /// The schema of its objects.
-    pub schema: Arc<Schema>,
+    pub schema: Document,
     /// `specReplicasPath`, if it has the subresource `scale`.
     pub replicas: Option<Vec<String>>,
 }

@@ -84,7 +84,7 @@ pub(super) struct Writer<'a> {
 impl Writer<'_> {
     /// The definition of objects.
     pub(super) fn object(&self, kind: &Kind) -> Value {
-        let written = kind.custom.as_ref().map(|custom| custom.document.read());
+        let written = kind.custom.as_ref().map(|custom| custom.schema.read());
         let mut schema = match written {
             Some(Value::Object(schema)) => schema,
             _ => Map::new(),

@@ -30,10 +30,17 @@ impl<'a> Place<'a> {
 
     /// A field; `a.b` for a field of a field.
     pub(crate) fn at(&self, names: &str) -> Self {
-        let found = names
-            .split('.')
-            .try_fold(self.value, |value, name| value.get(name));
-        self.below(names, found.unwrap_or(&NOTHING))
+        let (mut value, mut rest) = (self.value, names);
+        // Rules ask for hundreds of fields that are not there. This is quicker than `split`, and ends early.
+        while let Some(dot) = rest
+            .bytes()
+            .position(|byte| byte == b'.')
+            .filter(|_| value.is_object())
+        {
+            value = value.get(&rest[..dot]).unwrap_or(&NOTHING);
+            rest = &rest[dot + 1..];
+        }
+        self.below(names, value.get(rest).unwrap_or(&NOTHING))
     }
 
     /// A field whose value is known already.
@@ -50,7 +57,7 @@ impl<'a> Place<'a> {
     /// The value of a map at a key, which may have dots in it.
     pub(crate) fn key(&self, key: &str) -> Self {
         Self {
-            path: format!("{}[{key}]", self.path),
+            path: within(&self.path, key),
             value: self.value.get(key).unwrap_or(&NOTHING),
         }
     }
@@ -65,25 +72,34 @@ impl<'a> Place<'a> {
 
     /// The items of a list.
     pub(crate) fn items(&self) -> impl Iterator<Item = Place<'a>> + use<'a> {
-        let path = self.path.clone();
+        let path = self.path_of_many();
         let items = self.value.as_array().map_or(&[][..], Vec::as_slice);
         items.iter().enumerate().map(move |(index, value)| Place {
-            path: format!("{path}[{index}]"),
+            path: within(&path, itoa::Buffer::new().format(index)),
             value,
         })
     }
 
     /// The entries of a map.
     pub(crate) fn entries(&self) -> impl Iterator<Item = (&'a str, Place<'a>)> + use<'a> {
-        let path = self.path.clone();
+        let path = self.path_of_many();
         let entries = self.value.as_object().into_iter().flatten();
         entries.map(move |(key, value)| {
             let place = Place {
-                path: format!("{path}[{key}]"),
+                path: within(&path, key),
                 value,
             };
             (key.as_str(), place)
         })
+    }
+
+    /// The path, if there are items or entries that need it.
+    fn path_of_many(&self) -> String {
+        if self.is_empty() {
+            String::new()
+        } else {
+            self.path.clone()
+        }
     }
 
     /// Text; empty if there is none.
@@ -136,6 +152,10 @@ impl<'a> Place<'a> {
             _ => 0,
         }
     }
+}
+
+fn within(path: &str, key: &str) -> String {
+    [path, "[", key, "]"].concat()
 }
 
 /// Fields that are maps of amounts.

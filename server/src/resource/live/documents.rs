@@ -54,7 +54,10 @@ struct OpenApi {
 
 impl Document {
     fn of(value: &Value) -> Self {
-        let bytes = Bytes::from(stored::write(value));
+        Self::of_bytes(stored::write(value).into())
+    }
+
+    fn of_bytes(bytes: Bytes) -> Self {
         let hash = discovery::hash(&bytes);
         Self { bytes, hash }
     }
@@ -217,7 +220,7 @@ impl Documents {
         if !negotiate::takes_aggregated(headers) {
             return json_document(&discovery::versions(""));
         }
-        let made = || Document::of(&discovery::aggregated(&self.kinds, true));
+        let made = || Document::of_bytes(discovery::aggregated(&self.kinds, true).into());
         self.core.get_or_init(made).answer(headers, AGGREGATED)
     }
 
@@ -226,7 +229,7 @@ impl Documents {
         if !negotiate::takes_aggregated(headers) {
             return json_document(&discovery::groups(&self.kinds));
         }
-        let made = || Document::of(&discovery::aggregated(&self.kinds, false));
+        let made = || Document::of_bytes(discovery::aggregated(&self.kinds, false).into());
         self.groups.get_or_init(made).answer(headers, AGGREGATED)
     }
 
@@ -245,9 +248,7 @@ impl Documents {
     fn openapi_2(&self, headers: &HeaderMap) -> Option<Response<Body>> {
         if negotiate::takes_binary_openapi(headers) {
             let document = self.openapi_2.get_or_init(|| {
-                let bytes = Bytes::from(openapi::version_2_protobuf(self.kinds_of_version_2()));
-                let hash = discovery::hash(&bytes);
-                Document { bytes, hash }
+                Document::of_bytes(openapi::version_2_protobuf(self.kinds_of_version_2()).into())
             });
             return Some(document.answer(headers, BINARY_OPENAPI));
         }

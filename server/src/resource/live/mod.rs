@@ -135,8 +135,9 @@ impl Defined {
             self.0.remove(item.key);
             return Ok(());
         };
-        let mut definition = stored::parse(value, revision, definitions)?;
-        let kinds = custom::kinds(&definition, revision).into_iter();
+        let (rest, schemas) = custom::without_schemas(value);
+        let mut definition = stored::parse(&rest, revision, definitions)?;
+        let kinds = custom::kinds(&definition, &schemas, revision).into_iter();
         let kinds = kinds.map(Arc::new).collect();
         if let Some(spec) = definition["spec"].as_object_mut() {
             spec.remove("versions");

@@ -1,10 +1,13 @@
 //! Answers as protobuf, for clients that ask for it, as those of Kubernetes do. They are made of the JSON that others get:
 //! objects are stored so, and no tree is needed in between.
 
+use std::sync::Arc;
+
 use http::{HeaderValue, StatusCode};
-use machinery::encode::protobuf::{END, Failed, Typed, Writer};
+use machinery::encode::protobuf::{self, END, Failed, Typed, Writer};
 use machinery::kind::Kind;
 use machinery::status::{Reason, Status};
+use parking_lot::Mutex;
 use store::Record;
 
 use crate::resource::objects::stored;
@@ -19,10 +22,36 @@ pub(crate) static WATCH: HeaderValue =
 
 /// An answer. `None` if its kind has no form in protobuf: then clients get JSON.
 pub(crate) fn whole(json: &[u8]) -> Option<Vec<u8>> {
-    let mut out = Vec::new();
-    let of = Typed::named_by(json)?;
-    Writer::default().object(of, json, &mut out).ok()?;
-    Some(out)
+    let made = encode(&mut Writer::default(), Typed::named_by(json)?, json).ok()?;
+    Some(Arc::try_unwrap(made).map_or_else(|shared| shared.protobuf.clone(), |own| own.protobuf))
+}
+
+struct Encoded {
+    of: &'static Typed,
+    /// Empty if it is too long to be remembered.
+    json: Vec<u8>,
+    protobuf: Vec<u8>,
+}
+
+/// Encodes an object. A change goes to its writer and to several watches at about the same time, so the last ones are remembered.
+fn encode(writer: &mut Writer, of: &'static Typed, json: &[u8]) -> Result<Arc<Encoded>, Failed> {
+    const LONGEST: usize = 16 * 1024;
+    static RECENT: [Mutex<Option<Arc<Encoded>>>; 64] = [const { Mutex::new(None) }; 64];
+    // The revision is near the start.
+    let place = (json.len() <= LONGEST)
+        .then(|| &RECENT[crc32c::crc32c(&json[..json.len().min(128)]) as usize % RECENT.len()]);
+    let known = place.and_then(|place| place.lock().clone());
+    if let Some(known) = known.filter(|known| std::ptr::eq(known.of, of) && known.json == json) {
+        return Ok(known);
+    }
+    let mut protobuf = Vec::new();
+    writer.object(of, json, &mut protobuf)?;
+    let json = place.map(|_| json.to_vec()).unwrap_or_default();
+    let made = Arc::new(Encoded { of, json, protobuf });
+    if let Some(place) = place {
+        *place.lock() = Some(made.clone());
+    }
+    Ok(made)
 }
 
 /// Encodes many objects of a kind.
@@ -63,8 +92,9 @@ impl Encoder {
         json: &[u8],
         out: &mut Vec<u8>,
     ) -> Result<(), Status> {
-        let written = self.writer.event(what, self.of, json, out);
-        written.map_err(|why| unfit(&why))
+        let made = encode(&mut self.writer, self.of, json).map_err(|why| unfit(&why))?;
+        protobuf::event(what, &made.protobuf, out);
+        Ok(())
     }
 
     /// The same about a stored object.
@@ -75,10 +105,9 @@ impl Encoder {
         kind: &Kind,
         out: &mut Vec<u8>,
     ) -> Result<(), Status> {
-        self.json.clear();
-        stored::write_json(value, revision, kind, &mut self.json)?;
-        let written = self.writer.event(what, self.of, &self.json, out);
-        written.map_err(|why| unfit(&why))
+        let mut json = Vec::new();
+        stored::write_json(value, revision, kind, &mut json)?;
+        self.event(what, &json, out)
     }
 
     fn item(&mut self, record: &Record, kind: &Kind, out: &mut Vec<u8>) -> Result<(), Status> {

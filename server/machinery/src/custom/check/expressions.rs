@@ -25,7 +25,7 @@ pub fn follow_rules(
     old: Option<&Value>,
     errors: &mut Vec<FieldError>,
 ) -> Vec<String> {
-    let Some(tree) = custom.validations.get(&custom.document) else {
+    let Some(tree) = custom.validations.get(&custom.schema) else {
         return Vec::new();
     };
     // Rules rely on the types and sizes that the schema promises.

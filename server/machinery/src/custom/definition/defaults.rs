@@ -1,7 +1,5 @@
 //! Defaults in a schema: each must be a value that the schema accepts.
 
-use std::sync::Arc;
-
 use serde_json::{Value, json};
 
 use super::node::Node;
@@ -54,7 +52,7 @@ pub(super) fn has_unknown_fields(schema: &Value) -> bool {
 fn try_out(schema: &Value, default: &Value) -> (bool, Vec<FieldError>) {
     let document = json!({ "type": "object", "properties": { FIELD: schema } });
     let custom = Custom {
-        schema: Arc::new(custom::schema(&document)),
+        schema: custom::schema(&document).into(),
         ..Custom::default()
     };
     let object = json!({

@@ -15,7 +15,7 @@ fn custom(document: &Value) -> Custom {
     Custom {
         definition: "things.example.com".to_owned(),
         revision: 1,
-        schema: Arc::new(schema(document)),
+        schema: super::Document::of(document),
         ..Custom::default()
     }
 }

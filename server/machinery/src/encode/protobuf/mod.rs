@@ -183,37 +183,6 @@ impl Writer {
         Ok(())
     }
 
-    /// Appends an event of a watch, as `ADDED` and an object, with its length in front.
-    ///
-    /// # Errors
-    ///
-    /// If the JSON is damaged, or no object.
-    pub fn event(
-        &mut self,
-        what: &str,
-        of: &Typed,
-        json: &[u8],
-        out: &mut Vec<u8>,
-    ) -> Result<(), Failed> {
-        let open = self.read(of, json)?;
-        let length = self.buffers.length(open);
-        let enveloped = of.enveloped(length);
-        let raw = 1 + varint_length(enveloped as u64) + enveloped;
-        let event = bytes_length(what.as_bytes()) + 1 + varint_length(raw as u64) + raw;
-        out.reserve(4 + event);
-        // No object is longer than a few megabytes.
-        out.extend(u32::try_from(event).unwrap_or(u32::MAX).to_be_bytes());
-        bytes(0x0a, what.as_bytes(), out);
-        out.push(0x12);
-        varint(raw as u64, out);
-        out.push(0x0a);
-        varint(enveloped as u64, out);
-        of.begin(length, out);
-        self.buffers.write(open, out);
-        out.extend_from_slice(&END);
-        Ok(())
-    }
-
     fn read(&mut self, of: &Typed, json: &[u8]) -> Result<Open, Failed> {
         self.buffers.clear();
         // Checked as a whole, it need not be checked text by text.
@@ -223,6 +192,19 @@ impl Writer {
         let root = Root(&mut self.buffers, of.plan);
         root.deserialize(&mut source).map_err(Failed)
     }
+}
+
+/// Appends an event of a watch, with its length before it. The object is from [`Writer::object`].
+pub fn event(what: &str, object: &[u8], out: &mut Vec<u8>) {
+    let raw = bytes_length(object);
+    let event = bytes_length(what.as_bytes()) + 1 + varint_length(raw as u64) + raw;
+    out.reserve(4 + event);
+    // No object is longer than a few megabytes.
+    out.extend(u32::try_from(event).unwrap_or(u32::MAX).to_be_bytes());
+    bytes(0x0a, what.as_bytes(), out);
+    out.push(0x12);
+    varint(raw as u64, out);
+    bytes(0x0a, object, out);
 }
 
 /// Reads the object itself.

@@ -51,7 +51,9 @@ fn the_bytes_are_the_same_as_upstreams() {
             let event: Event<'_> = serde_json::from_slice(json).unwrap();
             let object = event.object.get().as_bytes();
             let of = Typed::named_by(object).unwrap();
-            writer.event(&event.r#type, of, object, &mut out).unwrap();
+            let mut encoded = Vec::new();
+            writer.object(of, object, &mut encoded).unwrap();
+            super::event(&event.r#type, &encoded, &mut out);
         } else {
             let text = String::from_utf8_lossy(json);
             let of = Typed::named_by(json).unwrap_or_else(|| panic!("{text}"));

@@ -14,7 +14,7 @@ fn with(schema: &Value) -> Kinds {
     kind.schema = None;
     kind.selectable = vec!["spec.color".to_owned()];
     kind.custom = Some(Arc::new(Custom {
-        document: Document::of(schema),
+        schema: Document::of(schema),
         ..Custom::default()
     }));
     Kinds::builtin().with([Arc::new(kind)])

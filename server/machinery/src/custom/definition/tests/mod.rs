@@ -124,7 +124,7 @@ fn accept_file(text: &str) -> usize {
         crate::defaults::prepare_create(kind, &mut definition);
         assert_eq!(crate::validate::created(kind, &definition), [], "{name}");
         settle(&mut definition, builtin, [], "2026-01-10T12:00:00Z");
-        let customs = crate::custom::kinds(&definition, 1);
+        let customs = crate::custom::kinds(&definition, &[], 1);
         assert!(!customs.is_empty(), "{name}");
         let kinds = builtin.with(customs.iter().cloned().map(std::sync::Arc::new));
         for custom in customs {
