@@ -386,7 +386,7 @@ async fn accept<S: Serve>(
                 let shard = &shards[shard];
                 turn = turn.wrapping_add(1);
                 if let Err(error) = hand_over(&shared, place, (stream, address, speech), shard) {
-                    tracing::debug!(%error, %address, "a connection ended before it was served");
+                    crate::logging::debug!(%error, %address, "a connection ended before it was served");
                 }
             }
             Err(error) => {
@@ -420,7 +420,7 @@ fn hand_over<S: Serve>(
             Err(error) => Err(error.into()),
         };
         if let Err(error) = served {
-            tracing::debug!(%error, %address, "a connection ended with an error");
+            crate::logging::debug!(%error, %address, "a connection ended with an error");
         }
     });
     Ok(())

@@ -1,7 +1,8 @@
 //! The log: one line per event in the shape of etcd's, so that tools for etcd's log can read this one.
 //!
 //! Events are filtered when their call site is first met, so a line below the level costs a load and a compare.
-//! Libraries are quieter than the node: their info lines become debug lines, and their debug lines are dropped.
+//! Libraries are quieter than the node: their info lines become debug lines, and their debug lines are not even compiled
+//! (the feature `quiet-libraries`). That is why the node has a `debug!` of its own.
 //!
 //! Whoever logs never waits for an output (`queue.rs`). So before the process ends, [`flush`] must be called.
 
@@ -29,6 +30,12 @@ use tracing_subscriber::{
 };
 
 pub(crate) use self::queue::Queue;
+
+/// Logs a debug line. It passes for the info line of a library, which has that level.
+macro_rules! debug {
+    ($($line:tt)+) => { tracing::info!(target: "detail", $($line)+) };
+}
+pub(crate) use debug;
 
 /// How many bytes of lines may wait for an output.
 const ROOM: usize = 1 << 20;
@@ -666,6 +673,7 @@ mod tests {
     fn libraries_are_one_level_quieter() {
         let speak = || {
             tracing::debug!(target: "openraft::core", "chatter");
+            debug!("a detail of the node");
             tracing::info!(target: "openraft::core", "notice");
             tracing::warn!(target: "openraft::core", "problem");
         };
@@ -673,8 +681,9 @@ mod tests {
         assert_eq!(at_info.len(), 1);
         assert!(at_info[0].contains("problem"));
         let at_debug = logged(LevelFilter::DEBUG, Format::Json, speak);
-        assert_eq!(at_debug.len(), 2);
-        assert!(at_debug[0].starts_with(r#"{"level":"debug""#) && at_debug[0].contains("notice"));
+        assert_eq!(at_debug.len(), 3);
+        assert!(at_debug[0].starts_with(r#"{"level":"debug""#) && at_debug[0].contains("detail"));
+        assert!(at_debug[1].starts_with(r#"{"level":"debug""#) && at_debug[1].contains("notice"));
     }
 
     #[test]

@@ -7,3 +7,7 @@ mod many_nodes;
 mod old_folders;
 mod one_node;
 mod runtime;
+
+/// The server's allocator: with the system's, simulations are slower.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

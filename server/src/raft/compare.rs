@@ -173,7 +173,7 @@ impl<R: AsyncRuntime> Comparer<R> {
             }
             // The member that differed before may be silent now.
             Verdict::Same if is_in_doubt && compared < others.len() => return (took, true),
-            Verdict::Same => tracing::debug!(revision, members = answers.len(), "same data"),
+            Verdict::Same => crate::logging::debug!(revision, members = answers.len(), "same data"),
             Verdict::Outvoted => self.core.quarantine(format!(
                 "its data differs from that of most members at revision {revision}"
             )),

@@ -122,7 +122,7 @@ impl Api {
             *trail = audit.begin(peer, asked, known.as_ref().ok().map(|pass| &*pass.user));
         }
         let mut pass = known.map_err(|why| {
-            tracing::debug!(why, peer = %peer.address, "a client of the resource API is not known");
+            crate::logging::debug!(why, peer = %peer.address, "a client of the resource API is not known");
             trail.annotate("holdfast/authentication-failure", &why);
             Status::new(Reason::Unauthorized, "Unauthorized")
         })?;

@@ -216,7 +216,7 @@ async fn done(api: &Api, graph: &Graph, task: &Task) -> bool {
     match done {
         Ok(is_done) => is_done,
         Err(error) => {
-            tracing::debug!(
+            crate::logging::debug!(
                 error = error.message,
                 ?task,
                 "a background task failed; will retry"
