@@ -33,7 +33,8 @@ server CPU of a get for three users, and its latency beside a flood, on one node
 
 const ADMIN: &str = "get of an administrator, us";
 const ROLES: &str = "a role among 1,000 bindings adds, us";
-const TOKEN: &str = "a token in place of a certificate adds, us";
+const HEADER: &str = "to receive a token adds, us";
+const TOKEN: &str = "to check it adds, us";
 const ALONE: &str = "p99 of a get alone, ms";
 const BESIDE: [(&str, &str); 2] = [("gets", "/m0"), ("lists", "")];
 
@@ -122,17 +123,17 @@ fn measure(
         ..call
     };
     let get = |client, _, _: &str| Call::get(format!("{MAPS}/m{client}"));
+    let get_with_token = |client, number, version: &str| with_token(get(client, number, version));
     for _ in 0..rounds {
         let admin = cost(plane, &plane.api, &get)?;
         let by_role = cost(plane, &user, &get)?;
+        // Beside a good certificate, nobody looks at the token.
+        let unchecked = cost(plane, &user, &get_with_token)?;
+        let checked = cost(plane, &account, &get_with_token)?;
         note(ADMIN, admin);
         note(ROLES, by_role - admin);
-        note(
-            TOKEN,
-            cost(plane, &account, &|client, number, version| {
-                with_token(get(client, number, version))
-            })? - by_role,
-        );
+        note(HEADER, unchecked - by_role);
+        note(TOKEN, checked - unchecked);
     }
     for _ in 0..rounds.min(3) {
         note(ALONE, probe(&mut user)?);

@@ -43,7 +43,7 @@ impl<'a> Writer<'a> {
     ) -> Result<(Value, String), Halt> {
         let version = self.check(applied).map_err(Halt::Refused)?;
         let root = version.root();
-        let mut entries = Entries::read(owners);
+        let mut entries = Entries::glance(owners);
         if let Some(old) = old.filter(|_| entries.0.is_empty()) {
             let before = Self {
                 manager: "before-first-apply",
@@ -62,11 +62,13 @@ impl<'a> Writer<'a> {
         let mut mine = self.entry(Operation::Apply, applied);
         mine.fields = fields(root, applied);
         TABLE.reset(self.kind, self.subresource, &mut mine.fields);
-        let last = entries.take(&mine);
-        if let Some(last) = &last {
-            new = self.prune(new, version, last, &mine, &entries)?;
+        let mut last = entries.take(&mine);
+        if let Some(last) = &mut last {
+            last.open();
+            new = self.prune(new, version, last, &mine, &mut entries)?;
         }
         let differences = self.differences(EXACTLY, (&live, &new), &mine, &entries)?;
+        differences.open(&mut entries, &mine);
         if !is_forced {
             self.check_conflicts(root, &live, &differences, &entries)
                 .map_err(Halt::Refused)?;
@@ -134,7 +136,7 @@ impl<'a> Writer<'a> {
         version: Version<'_>,
         last: &Entry<'_>,
         mine: &Entry<'_>,
-        others: &Entries<'_>,
+        others: &mut Entries<'_>,
     ) -> Result<Value, Halt> {
         let is_one_version = others
             .0
@@ -145,6 +147,7 @@ impl<'a> Writer<'a> {
         let Some(former) = self.version(&last.api_version).filter(|_| gives_up) else {
             return Ok(merged);
         };
+        others.open();
         let present = |of: Type<'_>, value: &Value| with_ways(of, fields(of, value));
         let merged = self.convert(&merged, former)?;
         let given_up = with_ways(former.root(), last.fields.clone());

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 use super::set::{Set, write_escaped};
 
@@ -24,7 +25,7 @@ pub(super) enum FieldsType {
 
 #[derive(Clone, Debug, Deserialize, PartialEq)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Entry<'a> {
+pub(super) struct Entry<'a, Fields = Set> {
     #[serde(borrow, default)]
     pub(super) manager: Cow<'a, str>,
     pub(super) operation: Operation,
@@ -35,12 +36,28 @@ pub(super) struct Entry<'a> {
     pub(super) time: Cow<'a, str>,
     pub(super) fields_type: FieldsType,
     #[serde(default, rename = "fieldsV1")]
-    pub(super) fields: Set,
+    pub(super) fields: Fields,
+    /// If not empty, the fields are still this text. Most writes change few entries, and copy the others.
+    #[serde(skip)]
+    pub(super) unread: &'a str,
     #[serde(borrow, default)]
     pub(super) subresource: Cow<'a, str>,
 }
 
 impl Entry<'_> {
+    /// Reads its fields, so that they can be changed.
+    pub(super) fn open(&mut self) {
+        if !self.unread.is_empty() {
+            self.fields =
+                serde_json::from_str(std::mem::take(&mut self.unread)).unwrap_or_default();
+            self.fields.is_member = false;
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.fields.is_empty() && self.unread.is_empty()
+    }
+
     /// What tells an entry from the others, in the order of upstream's errors. A manager has one entry for its applies in
     /// all versions.
     pub(super) fn identity(&self) -> (&str, Operation, &str, bool, &str) {
@@ -89,7 +106,10 @@ impl Entry<'_> {
         field("\"apiVersion\":\"", &self.api_version, out);
         field("\"time\":\"", &self.time, out);
         out.push_str("\"fieldsType\":\"FieldsV1\",\"fieldsV1\":");
-        self.fields.write(out);
+        match self.unread {
+            "" => self.fields.write(out),
+            text => out.push_str(text),
+        }
         out.push(',');
         field("\"subresource\":\"", &self.subresource, out);
         out.pop();
@@ -110,7 +130,36 @@ impl<'a> Entries<'a> {
         Self::checked(serde_json::from_str(text).unwrap_or_default())
     }
 
-    /// The same from a tree.
+    /// The same, but the fields stay text until [`Entry::open`].
+    pub(super) fn glance(text: &'a str) -> Self {
+        if text.is_empty() {
+            return Self::default();
+        }
+        let entries: Vec<Entry<'a, Option<&RawValue>>> =
+            serde_json::from_str(text).unwrap_or_default();
+        let closed = |entry: Entry<'a, Option<&'a RawValue>>| Entry {
+            manager: entry.manager,
+            operation: entry.operation,
+            api_version: entry.api_version,
+            time: entry.time,
+            fields_type: entry.fields_type,
+            fields: Set::default(),
+            unread: entry
+                .fields
+                .map(RawValue::get)
+                .filter(|text| text.starts_with("{\""))
+                .unwrap_or_default(),
+            subresource: entry.subresource,
+        };
+        Self::checked(entries.into_iter().map(closed).collect())
+    }
+
+    /// Reads the fields of all.
+    pub(super) fn open(&mut self) {
+        self.0.iter_mut().for_each(Entry::open);
+    }
+
+    /// Reads a tree.
     pub(super) fn of(value: &'a Value) -> Self {
         Self::checked(Vec::deserialize(value).unwrap_or_default())
     }
@@ -140,12 +189,13 @@ impl<'a> Entries<'a> {
 
     /// Joins the oldest updates of each version, until there are few enough.
     pub(super) fn cap(&mut self) {
-        self.0.retain(|entry| !entry.fields.is_empty());
+        self.0.retain(|entry| !entry.is_empty());
         let is_update = |entry: &Entry<'_>| entry.operation == Operation::Update;
         let mut count = self.0.iter().filter(|entry| is_update(entry)).count();
         if count <= MOST_UPDATES {
             return;
         }
+        self.open();
         let mut updates: Vec<_> = self.0.extract_if(.., |entry| is_update(entry)).collect();
         let is_recent =
             |entry: &Entry<'_>| entry.manager != "ancient-changes" || !entry.subresource.is_empty();
@@ -189,9 +239,10 @@ impl<'a> Entries<'a> {
                 ],
             )
         }
-        self.0.retain(|entry| !entry.fields.is_empty());
+        self.0.retain(|entry| !entry.is_empty());
         self.0.sort_by(|one, other| order(one).cmp(&order(other)));
-        let mut out = String::with_capacity(self.0.len() * 512);
+        let mut out =
+            String::with_capacity(self.0.iter().map(|entry| 512 + entry.unread.len()).sum());
         for entry in &self.0 {
             out.push(if out.is_empty() { '[' } else { ',' });
             entry.write(&mut out);

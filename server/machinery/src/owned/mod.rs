@@ -88,6 +88,29 @@ impl Differences<'_> {
         found.map(|(_, changes)| changes)
     }
 
+    /// Opens the entries that are about to change. That of the writer stays as it is if it has all of the writer's fields.
+    fn open(&self, entries: &mut Entries<'_>, mine: &Entry<'_>) {
+        for (version, changes) in &self.0 {
+            let mut touched = changes.written.clone();
+            touched.add(changes.removed.clone());
+            for entry in entries
+                .0
+                .iter_mut()
+                .filter(|entry| !entry.unread.is_empty() && version.is(&entry.api_version))
+            {
+                let had = touched.common_with_text(entry.unread);
+                let stays = if entry.identity() == mine.identity() {
+                    had == mine.fields
+                } else {
+                    had.is_empty()
+                };
+                if !stays {
+                    entry.open();
+                }
+            }
+        }
+    }
+
     /// Takes the fields that have changed from their owners.
     fn take_from(&self, entries: &mut Entries<'_>) {
         for entry in &mut entries.0 {
@@ -117,7 +140,7 @@ impl<'a> Writer<'a> {
         let mut entries = sent.map(Entries::of).unwrap_or_default();
         let is_sent = !entries.0.is_empty();
         if !is_sent && !sent.is_some_and(|sent| *sent == json!([]) || *sent == json!([{}])) {
-            entries = Entries::read(owners);
+            entries = Entries::glance(owners);
         }
         // An object without owners gets none until somebody applies to it.
         if entries.0.is_empty() && old.is_some() {
@@ -141,15 +164,17 @@ impl<'a> Writer<'a> {
         let comparer = Comparer {
             implies_nulls: true,
         };
-        let mut differences = self.differences(comparer, (old, new), &mine, &entries)?;
-        differences.take_from(&mut entries);
-        if let Some((_, changes)) = differences.0.first_mut() {
-            mine.fields = std::mem::take(&mut changes.written);
+        let differences = self.differences(comparer, (old, new), &mine, &entries)?;
+        if let Some((_, changes)) = differences.0.first() {
+            mine.fields = changes.written.clone();
         }
         mine.fields.remove(&UNOWNED);
+        differences.open(&mut entries, &mine);
+        differences.take_from(&mut entries);
         if !mine.fields.is_empty() {
             if let Some(before) = entries.take(&mine) {
                 mine.fields.add(before.fields);
+                mine.unread = before.unread;
             }
             entries.0.push(mine);
         }
@@ -171,6 +196,7 @@ impl<'a> Writer<'a> {
             time: self.now.into(),
             fields_type: FieldsType::FieldsV1,
             fields: Set::default(),
+            unread: "",
             subresource: self.subresource.into(),
         }
     }
@@ -190,6 +216,7 @@ impl<'a> Writer<'a> {
             };
             // Schemas that ship with the binary do not change.
             if is_sent || self.kind.custom.is_some() {
+                entry.open();
                 walk::follow_schema(version.root(), &mut entry.fields);
             }
             true

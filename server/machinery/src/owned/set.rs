@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::fmt;
 
-use serde::de::{Error, MapAccess, Visitor};
+use serde::de::{DeserializeSeed, Error, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
 
@@ -213,6 +213,12 @@ impl Set {
         common
     }
 
+    /// The intersection with a set that is still `fieldsV1`. It reads only what is on the way to its own members.
+    pub(super) fn common_with_text(&self, text: &str) -> Self {
+        let common = Common(self).deserialize(&mut serde_json::Deserializer::from_str(text));
+        common.unwrap_or_default()
+    }
+
     /// Whether it has all members of another set.
     pub(super) fn contains(&self, other: &Self) -> bool {
         let has =
@@ -309,8 +315,7 @@ impl Visitor<'_> for Name {
         // Steps are compared as text, so each has only one spelling. Most cannot have another one.
         let text = &name[2..];
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"{}\":-_./".contains(&byte);
-        if text.bytes().all(is_plain) && serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok()
-        {
+        if text.bytes().all(is_plain) && serde_json::from_str::<IgnoredAny>(text).is_ok() {
             return Ok(Self::Step(Step::new(by, text)));
         }
         let mut value: Value = serde_json::from_str(text).map_err(E::custom)?;
@@ -343,5 +348,42 @@ impl<'de> Visitor<'de> for Set {
         self.is_member |= self.below.is_empty();
         self.sort();
         Ok(self)
+    }
+}
+
+/// Reads what `fieldsV1` has in common with a set.
+struct Common<'s>(&'s Set);
+
+impl<'de> DeserializeSeed<'de> for Common<'_> {
+    type Value = Set;
+
+    fn deserialize<D: Deserializer<'de>>(self, reader: D) -> Result<Set, D::Error> {
+        reader.deserialize_map(self)
+    }
+}
+
+impl<'de> Visitor<'de> for Common<'_> {
+    type Value = Set;
+
+    fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str("a set of fields")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Set, A::Error> {
+        let (mut common, mut is_leaf) = (Set::default(), true);
+        while let Some(name) = map.next_key::<Name>()? {
+            common.is_member |= matches!(name, Name::Itself);
+            is_leaf &= !matches!(name, Name::Step(_));
+            if let Name::Step(step) = name
+                && let Some(wanted) = self.0.get(&step)
+            {
+                common.push(|| step, map.next_value_seed(Common(wanted))?);
+            } else {
+                map.next_value::<IgnoredAny>()?;
+            }
+        }
+        common.is_member = (common.is_member || is_leaf) && self.0.is_member;
+        common.sort();
+        Ok(common)
     }
 }

@@ -130,7 +130,17 @@ pub fn updated(kind: &Kind, new: &Value, old: &Value, subresource: &str) -> Vec<
     metadata::check(kind, &metadata, &mut report);
     metadata::check_change(kind, &metadata, &before, &mut report);
     match subresource {
-        "" | "scale" => check_kind(kind, &new, Some(&old), &mut report),
+        "" | "scale" => {
+            let pod = if kind.kind == "Pod" {
+                "spec"
+            } else {
+                "spec.template"
+            };
+            report.is_pod_known = kind.custom.is_none()
+                && new.at(pod).is_there()
+                && new.at(pod).value == old.at(pod).value;
+            check_kind(kind, &new, Some(&old), &mut report);
+        }
         "status" => {
             let name = format!("{} status", rows::name_of(kind));
             rows::check_object(&name, &new, Some(&old), &mut report);

@@ -22,6 +22,9 @@ const CHANGEABLE: &str = "`spec.containers[*].image`,`spec.initContainers[*].ima
 
 /// Rules for pods.
 pub(super) fn check(new: &Place<'_>, old: Option<&Place<'_>>, report: &mut Report) {
+    if report.is_pod_known {
+        return;
+    }
     let spec = new.at("spec");
     check_spec(&spec, report);
     for kind in ["containers", "initContainers", "ephemeralContainers"] {
@@ -49,6 +52,9 @@ pub(super) fn check(new: &Place<'_>, old: Option<&Place<'_>>, report: &mut Repor
 
 /// Rules for a template of pods in another object.
 pub(super) fn check_template(template: &Place<'_>, report: &mut Report) {
+    if report.is_pod_known {
+        return;
+    }
     check_metadata(template, report);
     check_spec(&template.at("spec"), report);
     let ephemeral = template.at("spec.ephemeralContainers");

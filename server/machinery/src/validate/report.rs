@@ -24,6 +24,8 @@ pub(crate) struct Report {
     errors: Vec<FieldError>,
     /// What does not keep an object from being stored.
     pub(crate) warnings: Vec<String>,
+    /// An update leaves the spec or the template of pods as it is. It was checked when it was stored, and that is most of the work.
+    pub(super) is_pod_known: bool,
 }
 
 impl Report {

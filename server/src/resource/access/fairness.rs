@@ -19,9 +19,9 @@ use tokio::time::{sleep, timeout};
 const READS: usize = 400;
 const WRITES: usize = 200;
 
-/// How many requests of each [`Sort`] a flow runs at the same time. Writes mostly wait for the disk, and lists compute. Large
+/// How many requests of each [`Sort`] a flow runs at the same time. Gets and writes mostly wait, for the leader and the disk, and lists compute. Large
 /// writes run on a few threads, of which a flow gets one.
-const SEATS: [usize; 4] = [2, 16, 32, 1];
+const SEATS: [usize; 4] = [2, 64, 32, 1];
 
 /// How many KiB may wait for the clients of a flow to read them: of long answers, and as many again of watches.
 const UNREAD: usize = 64 * 1024;

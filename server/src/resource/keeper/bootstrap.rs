@@ -50,7 +50,7 @@ pub(super) async fn run(api: &Api) -> Result<(), Status> {
         }
         let created = api.create_own(kind, &namespace, object).await;
         match created {
-            Ok(_) => {}
+            Ok(()) => {}
             Err(error) if error.reason == Reason::AlreadyExists => {}
             Err(error) => return Err(error),
         }

@@ -173,7 +173,7 @@ pub(super) async fn change(
     edit: &(dyn Fn(&mut Value) + Sync),
 ) -> Result<bool, Status> {
     match api
-        .write(&api.own("update", kind, namespace, name), &Edit::Tend(edit))
+        .write(&api.own("update", kind, namespace, name), Edit::Tend(edit))
         .await
     {
         Ok(_) => Ok(true),

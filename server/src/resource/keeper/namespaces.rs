@@ -41,7 +41,7 @@ async fn furnish(api: &Api, namespace: &str) -> Result<bool, Status> {
         "metadata": { "name": "default", "namespace": namespace },
     });
     match api.create_own(accounts, namespace, account).await {
-        Ok(_) => Ok(true),
+        Ok(()) => Ok(true),
         Err(error) if error.reason == Reason::AlreadyExists => Ok(true),
         // The namespace is being deleted.
         Err(error) if matches!(error.reason, Reason::Forbidden | Reason::NotFound) => Ok(true),

@@ -197,6 +197,9 @@ impl Registry {
             author: author[..author.floor_char_boundary(LONGEST_AUTHOR)].to_owned(),
             ..self.call()
         };
+        // Requests that have arrived together get here together, and share an entry. Otherwise the first ones would get an
+        // entry each, while this thread still works on the others.
+        tokio::task::yield_now().await;
         let answered = self.node.propose(&call, Op::Txn(request)).await;
         match answered.map_err(error::of_call)? {
             Answer::Txn(answer) => {

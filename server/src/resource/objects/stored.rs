@@ -77,7 +77,7 @@ impl Stored {
 }
 
 /// An object on its way through a write.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Object {
     /// Without `managedFields`.
     pub(crate) value: Value,

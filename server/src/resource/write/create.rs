@@ -22,6 +22,7 @@ impl Api {
         request: &Request,
         mut new: Object,
         mut change: Change,
+        mut warnings: Vec<String>,
         is_certain: bool,
     ) -> Result<Plan, Status> {
         let (kind, object) = (&request.kind, &mut new.value);
@@ -56,7 +57,7 @@ impl Api {
         if is_certain && !is_generated {
             self.check_free(kind, &key, &name)?;
         }
-        let warnings = admission::warnings::warnings(kind, object, None);
+        warnings.extend(admission::warnings::warnings(kind, object, None));
         Ok(Plan {
             key,
             current: None,

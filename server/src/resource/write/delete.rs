@@ -115,7 +115,7 @@ impl Api {
         deletion: &Deletion,
     ) -> Result<Reply, Status> {
         let kind = &request.kind;
-        let deleted = self.write(request, &Edit::Delete(deletion)).await?;
+        let deleted = self.write(request, Edit::Delete(deletion)).await?;
         let mut reply = if deleted.outcome != Outcome::Gone || kind.returns_deleted {
             deleted.reply(request)?
         } else {
@@ -148,7 +148,7 @@ impl Api {
         for record in records {
             let object = stored::parse(record.value(), record.mod_revision(), kind)?;
             meta::text(&object, "name").clone_into(&mut one.target.name);
-            match self.write(&one, &Edit::Delete(deletion)).await {
+            match self.write(&one, Edit::Delete(deletion)).await {
                 Ok(done) => deleted.push(done.object.whole()),
                 // Somebody else has deleted it.
                 Err(gone) if gone.reason == machinery::status::Reason::NotFound => {}

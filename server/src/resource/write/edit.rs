@@ -1,27 +1,28 @@
 //! Makes the new object from what the client sent: the edit itself, then the defaults, then the owners of fields.
 
-use std::borrow::Cow;
-
 use machinery::kind::Kind;
 use machinery::owned::{Converted, Halt, Writer};
 use machinery::status::Status;
 use machinery::validate;
 use serde_json::Value;
 
-use super::create::check_place;
+use super::create::{check_place, wipe};
 use super::delete::Deletion;
-use super::patch::Patch;
+use super::patch::{Patch, applied};
+use super::scale::SCALE;
 use super::update::check_name;
 use crate::resource::objects::stored::{self, Object};
 use crate::resource::request::Request;
 use crate::resource::{Api, meta};
 
 /// What is to happen to an object.
+#[derive(Clone, Copy)]
 pub(crate) enum Edit<'a> {
-    Create(Sent),
-    Replace(Sent),
-    Patch(Patch),
-    Apply(Value),
+    /// With the server's own object, or with the body of the request.
+    Create(Option<&'a Value>),
+    Replace,
+    Patch(&'a Patch),
+    Apply,
     /// Gives a pod its node. Nobody owns these fields.
     Bind(&'a (dyn Fn(&mut Value) -> Result<(), Status> + Sync)),
     /// A change by the server itself, to which no rules apply.
@@ -29,15 +30,57 @@ pub(crate) enum Edit<'a> {
     Delete(&'a Deletion),
 }
 
-/// A whole object from a client, with its defaults.
-pub(crate) struct Sent {
+/// A whole object from a client, with its defaults; or what it applies.
+#[derive(Default)]
+pub(super) struct Sent {
     value: Value,
     /// Its `managedFields`.
     owners: Option<Value>,
 }
 
+impl Edit<'_> {
+    /// Decodes the object of the request, if the edit has one. Each try does that anew: a tree is many times as large as
+    /// its text, and few writes are tried twice.
+    pub(super) fn sent(
+        self,
+        request: &Request,
+        warnings: &mut Vec<String>,
+    ) -> Result<Sent, Status> {
+        let (kind, namespace) = (&*request.kind, &request.target.namespace);
+        match self {
+            Self::Create(own) => {
+                let mut object =
+                    own.map_or_else(|| request.object(warnings), |own| Ok(own.clone()))?;
+                check_place(kind, namespace, &mut object)?;
+                // Upstream's storage checks this, and a dry run does not reach it.
+                if !request.is_dry_run() && !meta::text(&object, "resourceVersion").is_empty() {
+                    return Err(Status::bad_request(
+                        "resourceVersion should not be set on objects to be created",
+                    ));
+                }
+                wipe(&mut object);
+                Sent::new(kind, object)
+            }
+            Self::Replace => {
+                let (sent_kind, mut object) = match request.target.subresource.as_str() {
+                    "scale" => (Kind::scale(), request.other(SCALE)?),
+                    _ => (kind, request.object(warnings)?),
+                };
+                check_place(kind, namespace, &mut object)?;
+                check_name(request, &object)?;
+                Sent::new(sent_kind, object)
+            }
+            Self::Apply => Ok(Sent {
+                value: applied(request, warnings)?,
+                owners: None,
+            }),
+            Self::Patch(_) | Self::Bind(_) | Self::Tend(_) | Self::Delete(_) => Ok(Sent::default()),
+        }
+    }
+}
+
 impl Sent {
-    pub(super) fn new(kind: &Kind, mut value: Value) -> Result<Self, Status> {
+    fn new(kind: &Kind, mut value: Value) -> Result<Self, Status> {
         stored::complete(kind, &mut value)?;
         let owners = stored::take_owners(&mut value);
         let errors = owners.as_ref().map(validate::owners).unwrap_or_default();
@@ -54,18 +97,20 @@ impl Api {
         &self,
         request: &Request,
         kind: &Kind,
-        edit: &Edit<'_>,
+        (edit, sent): (Edit<'_>, Sent),
         old: Option<&Object>,
         warnings: &mut Vec<String>,
     ) -> Result<Object, Status> {
         let (before, owners) = (old.map(|old| &old.value), old.map_or("", |old| &old.owners));
-        let (value, sent) = match (edit, old) {
-            (Edit::Create(sent) | Edit::Replace(sent), _) => {
-                (sent.value.clone(), sent.owners.as_ref().map(Cow::Borrowed))
-            }
-            (Edit::Apply(applied), _) => {
+        let Sent {
+            value,
+            owners: sent,
+        } = match (edit, old) {
+            (Edit::Create(_) | Edit::Replace, _) => sent,
+            (Edit::Apply, _) => {
                 let is_forced = request.query.is_set("force");
-                let apply = |writer: Writer<'_>| writer.apply(before, applied, owners, is_forced);
+                let apply =
+                    |writer: Writer<'_>| writer.apply(before, &sent.value, owners, is_forced);
                 let (mut value, owners) = self.as_writer(request, kind, apply).await?;
                 let uid = meta::text(&value, "uid");
                 if old.is_none() && !uid.is_empty() {
@@ -89,8 +134,7 @@ impl Api {
                     warnings,
                 )?;
                 check_name(request, &patched)?;
-                let sent = Sent::new(kind, patched)?;
-                (sent.value, sent.owners.map(Cow::Owned))
+                Sent::new(kind, patched)?
             }
             (Edit::Bind(bind), Some(old)) => {
                 let mut new = old.clone();
@@ -100,11 +144,14 @@ impl Api {
             (Edit::Tend(tend), Some(old)) => {
                 let mut value = old.value.clone();
                 tend(&mut value);
-                (value, None)
+                Sent {
+                    value,
+                    owners: None,
+                }
             }
             (Edit::Delete(_), _) | (_, None) => return Err(Status::not_found(request.about())),
         };
-        let update = |writer: Writer<'_>| writer.update(before, &value, owners, sent.as_deref());
+        let update = |writer: Writer<'_>| writer.update(before, &value, owners, sent.as_ref());
         // As in upstream, an update does not fail for its owners' sake if a webhook is down: they stay as they are.
         let owners = self
             .as_writer(request, kind, update)

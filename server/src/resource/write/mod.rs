@@ -61,6 +61,7 @@ struct Plan {
 
 /// The result of a write.
 pub(crate) struct Written {
+    /// Null if the answer is made of the stored bytes. After a delete, it is always there.
     pub(crate) object: Object,
     outcome: Outcome,
     /// The stored bytes, so that an answer need not encode the object again.
@@ -93,13 +94,13 @@ impl Written {
             StatusCode::OK
         };
         let mut reply = match self.kept {
-            _ if request.target.subresource == "scale" => {
-                Reply::scale(&scale::scale_of(kind, &self.object.value), wish)
-            }
-            Some(kept) if wish.form == Form::Whole && kind.webhook().is_none() => {
+            Some(kept) if wants_stored(request) => {
                 let mut json = Vec::new();
                 kept.write_json(kind, &mut json)?;
                 Reply::json(code, json)
+            }
+            _ if request.target.subresource == "scale" => {
+                Reply::scale(&scale::scale_of(kind, &self.object.value), wish)
             }
             _ => Reply::object(code, kind, &self.object.whole(), wish),
         };
@@ -112,7 +113,7 @@ impl Api {
     /// Answers any request that changes objects.
     pub(crate) async fn change(&self, request: &Request) -> Result<Reply, Status> {
         let kind = &request.kind;
-        let mut warnings = Vec::new();
+        let patch;
         let edit = match (request.verb, request.target.subresource.as_str()) {
             ("delete", _) => return self.delete(request, &Deletion::read(request)?).await,
             ("deletecollection", _) => {
@@ -127,24 +128,17 @@ impl Api {
                 return self.bind(request).await;
             }
             ("create", "eviction") => return self.evict(request).await,
-            ("create", _) => creation(request, request.object(&mut warnings)?)?,
-            ("update", part) => {
-                let (sent_kind, mut object) = match part {
-                    "scale" => (Kind::scale(), request.other(scale::SCALE)?),
-                    _ => (&**kind, request.object(&mut warnings)?),
-                };
-                create::check_place(kind, &request.target.namespace, &mut object)?;
-                update::check_name(request, &object)?;
-                Edit::Replace(Sent::new(sent_kind, object)?)
-            }
+            ("create", _) => Edit::Create(None),
+            ("update", _) => Edit::Replace,
             _ => match negotiate::patch_type(&request.headers, kind)? {
-                Some(patch_type) => Edit::Patch(Patch::read(patch_type, &request.body)?),
-                None => Edit::Apply(patch::applied(request, &mut warnings)?),
+                Some(patch_type) => {
+                    patch = Patch::read(patch_type, &request.body)?;
+                    Edit::Patch(&patch)
+                }
+                None => Edit::Apply,
             },
         };
-        let mut reply = self.write(request, &edit).await?.reply(request)?;
-        reply.warnings.splice(..0, warnings);
-        Ok(reply)
+        self.write(request, edit).await?.reply(request)
     }
 
     /// The server itself creates an object.
@@ -153,9 +147,11 @@ impl Api {
         kind: &Arc<Kind>,
         namespace: &str,
         object: Value,
-    ) -> Result<Written, Status> {
+    ) -> Result<(), Status> {
         let request = self.own("create", kind, namespace, "");
-        Box::pin(self.write(&request, &creation(&request, object)?)).await
+        Box::pin(self.write(&request, Edit::Create(Some(&object))))
+            .await
+            .map(drop)
     }
 
     /// The server itself deletes an object, or begins to.
@@ -168,18 +164,14 @@ impl Api {
     ) -> Result<Written, Status> {
         Box::pin(self.write(
             &self.own("delete", kind, namespace, name),
-            &Edit::Delete(deletion),
+            Edit::Delete(deletion),
         ))
         .await
     }
 
     /// Carries out an edit. The first try uses what this member knows, which may be old: if it writes, the transaction
     /// finds that out. Any other result counts only once the member has caught up with the leader.
-    pub(crate) async fn write(
-        &self,
-        request: &Request,
-        edit: &Edit<'_>,
-    ) -> Result<Written, Status> {
+    pub(crate) async fn write(&self, request: &Request, edit: Edit<'_>) -> Result<Written, Status> {
         let is_dry = match edit {
             Edit::Delete(deletion) => deletion.is_dry,
             _ => request.is_dry_run(),
@@ -188,7 +180,9 @@ impl Api {
             // The keeper hears of every change, and looks again then.
             let is_certain = again > 0 || matches!(edit, Edit::Tend(_));
             let mut unchanged = None;
-            match self.plan(request, edit, is_certain).await {
+            let mut warnings = Vec::new();
+            let sent = edit.sent(request, &mut warnings)?;
+            match self.plan(request, (edit, sent), warnings, is_certain).await {
                 Ok(plan) if plan.outcome != Outcome::Same && !is_dry => {
                     if let Some(written) = self.commit(request, edit, plan).await? {
                         return Ok(written);
@@ -213,7 +207,8 @@ impl Api {
     async fn plan(
         &self,
         request: &Request,
-        edit: &Edit<'_>,
+        (edit, sent): (Edit<'_>, Sent),
+        mut warnings: Vec<String>,
         is_certain: bool,
     ) -> Result<Plan, Status> {
         let (kind, key) = (&request.kind, request.key());
@@ -221,14 +216,14 @@ impl Api {
             Edit::Create(_) => None,
             _ => self.registry.look_as(kind, &key).await?,
         };
-        let (mut change, mut warnings) = (Change::default(), Vec::new());
+        let mut change = Change::default();
         let Some(stored) = &current else {
-            let is_refused = matches!(edit, Edit::Replace(_)) && !kind.creates_on_update;
+            let is_refused = matches!(edit, Edit::Replace) && !kind.creates_on_update;
             if is_refused || !strategy::may_create(kind, &request.target.subresource) {
                 return Err(Status::not_found(request.about()));
             }
             let new = self
-                .edited(request, kind, edit, None, &mut warnings)
+                .edited(request, kind, (edit, sent), None, &mut warnings)
                 .await?;
             self.check_write(request, None, Some(&new.value), &mut change)
                 .await?;
@@ -236,6 +231,7 @@ impl Api {
                 request,
                 new,
                 change,
+                warnings,
                 is_certain && matches!(edit, Edit::Create(_)),
             );
         };
@@ -261,9 +257,11 @@ impl Api {
         } else {
             old = stored.apart(kind)?;
             new = match request.target.subresource.as_str() {
-                "scale" => Box::pin(self.rescaled(request, edit, &old, &mut warnings)).await?,
+                "scale" => {
+                    Box::pin(self.rescaled(request, (edit, sent), &old, &mut warnings)).await?
+                }
                 _ => {
-                    self.edited(request, kind, edit, Some(&old), &mut warnings)
+                    self.edited(request, kind, (edit, sent), Some(&old), &mut warnings)
                         .await?
                 }
             };
@@ -298,7 +296,7 @@ impl Api {
     async fn commit(
         &self,
         request: &Request,
-        edit: &Edit<'_>,
+        edit: Edit<'_>,
         mut plan: Plan,
     ) -> Result<Option<Written>, Status> {
         let (kind, object) = (&request.kind, &mut plan.object);
@@ -327,12 +325,16 @@ impl Api {
             }
             let mut bytes = self.registry.keep(kind, object).await?;
             // An object that is too large with its owners is stored without them. An apply needs them.
-            if bytes.len() + AROUND > self.registry.most_bytes && !matches!(edit, Edit::Apply(_)) {
+            if bytes.len() + AROUND > self.registry.most_bytes && !matches!(edit, Edit::Apply) {
                 object.owners.clear();
                 bytes = self.registry.keep(kind, object).await?;
             }
             change.put(&plan.key, bytes.clone(), lease);
             kept = Some(bytes);
+            // The next request gets this memory while it is still in the processor's cache.
+            if wants_stored(request) && !matches!(edit, Edit::Delete(_)) {
+                *object = Object::default();
+            }
         }
         let Some(revision) = self
             .registry
@@ -350,15 +352,9 @@ impl Api {
     }
 }
 
-/// The edit that creates an object.
-fn creation(request: &Request, mut object: Value) -> Result<Edit<'static>, Status> {
-    create::check_place(&request.kind, &request.target.namespace, &mut object)?;
-    // Upstream's storage checks this, and a dry run does not reach it.
-    if !request.is_dry_run() && !meta::text(&object, "resourceVersion").is_empty() {
-        return Err(Status::bad_request(
-            "resourceVersion should not be set on objects to be created",
-        ));
-    }
-    create::wipe(&mut object);
-    Sent::new(&request.kind, object).map(Edit::Create)
+/// Whether the answer to a write is the object as it is stored.
+fn wants_stored(request: &Request) -> bool {
+    request.wish.form == Form::Whole
+        && request.kind.webhook().is_none()
+        && request.target.subresource != "scale"
 }

@@ -67,7 +67,7 @@ impl Api {
             },
             ..request.clone()
         };
-        self.write(&pod, &Edit::Bind(&edit)).await?;
+        self.write(&pod, Edit::Bind(&edit)).await?;
         Ok(done(StatusCode::CREATED))
     }
 
@@ -84,7 +84,7 @@ impl Api {
         deletion.is_eviction = true;
         // The transaction compares only the budgets that this member knows, so it must know all of them.
         self.registry.barrier().await?;
-        self.write(request, &Edit::Delete(&deletion)).await?;
+        self.write(request, Edit::Delete(&deletion)).await?;
         Ok(done(StatusCode::CREATED))
     }
 }

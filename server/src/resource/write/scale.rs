@@ -8,7 +8,7 @@ use machinery::selector::labels::Labels;
 use machinery::status::{Fault, FieldError, Status};
 use serde_json::{Map, Value, json};
 
-use super::Edit;
+use super::edit::{Edit, Sent};
 use crate::resource::objects::stored::Object;
 use crate::resource::reply::Reply;
 use crate::resource::request::Request;
@@ -32,7 +32,7 @@ impl Api {
     pub(super) async fn rescaled(
         &self,
         request: &Request,
-        edit: &Edit<'_>,
+        edit: (Edit<'_>, Sent),
         old: &Object,
         warnings: &mut Vec<String>,
     ) -> Result<Object, Status> {

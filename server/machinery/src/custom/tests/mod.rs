@@ -4,11 +4,9 @@ mod recorded;
 mod texts;
 mod walks;
 
-use std::sync::Arc;
-
 use serde_json::{Value, json};
 
-use super::{Custom, schema};
+use super::Custom;
 
 /// A kind whose objects have this schema.
 fn custom(document: &Value) -> Custom {
