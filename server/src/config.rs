@@ -704,7 +704,7 @@ impl MemoryBudget {
         if total < 64 * MIB {
             return None;
         }
-        let memtables = (total / 4).min(64 * MIB);
+        let memtables = (total / 4).min(48 * MIB);
         let ring = (total / 16).min(16 * MIB);
         let log_tail = (total / 16).min(4 * MIB);
         let block_cache = total / 8;

@@ -111,7 +111,7 @@ struct Subject {
 }
 
 /// Bindings by the name of a subject, by namespace (empty for the cluster), and by their keys.
-type Index = HashMap<String, HashMap<String, BTreeMap<Arc<str>, Arc<Binding>>>>;
+type Index = HashMap<String, BTreeMap<String, BTreeMap<Arc<str>, Arc<Binding>>>>;
 
 /// All roles and bindings.
 #[derive(Debug, Default)]
@@ -255,18 +255,23 @@ impl Rights {
         user: &'a User,
         namespace: &'a str,
     ) -> impl Iterator<Item = &'a Arc<Binding>> {
+        let groups = user
+            .groups
+            .iter()
+            .filter_map(|group| self.groups.get(group));
+        let subjects: Vec<_> = self
+            .users
+            .get(&user.name)
+            .into_iter()
+            .chain(groups)
+            .collect();
         let places =
             iter::once("").chain(Some(namespace).filter(|namespace| !namespace.is_empty()));
-        places.flat_map(move |place| {
-            let groups = user
-                .groups
-                .iter()
-                .filter_map(|group| self.groups.get(group));
-            let subjects = self.users.get(&user.name).into_iter().chain(groups);
-            subjects
-                .filter_map(move |places| places.get(place))
-                .flat_map(BTreeMap::values)
-        })
+        let mut found = Vec::with_capacity(4);
+        for place in places {
+            found.extend(subjects.iter().filter_map(|places| places.get(place)));
+        }
+        found.into_iter().flat_map(BTreeMap::values)
     }
 
     /// A binding and its role that allow an action.

@@ -118,10 +118,9 @@ impl Api {
         let mut proof = Proof::default();
         proof.as_it_is(&binding.source);
         proof.as_it_is(&role.source);
-        let reason = Some(binding.reason.clone());
-        proof.holds(&self.registry).then(|| Decision {
-            reason,
-            ..Decision::allow(proof)
+        Some(Decision {
+            reason: Some(binding.reason.clone()),
+            ..Decision::allow(proof.checked(&self.registry)?)
         })
     }
 

@@ -30,11 +30,14 @@ pub(crate) struct Proof {
     until: Option<i64>,
     /// From when on it must be made anew for new requests. Those that run may go on.
     stale: Option<i64>,
+    /// A revision at which all facts were true. A read that ends at the same one need not look them up again.
+    true_at: Option<i64>,
 }
 
 impl Proof {
     /// It needs an object as it is.
     pub(super) fn as_it_is(&mut self, source: &Source) {
+        self.true_at = None;
         self.facts.push(Fact {
             key: source.key.clone(),
             changed: source.revision,
@@ -45,6 +48,7 @@ impl Proof {
     /// It needs an object of a view, which may change. A pod's token stays good when the pod's status changes.
     pub(super) fn while_there(&mut self, view: &View, key: &str) {
         let (created, changed) = view.index.revisions(key.as_bytes()).unwrap_or_default();
+        self.true_at = None;
         self.facts.push(Fact {
             key: key.into(),
             changed,
@@ -64,6 +68,7 @@ impl Proof {
 
     /// It also needs what another one needs.
     pub(super) fn add(&mut self, other: &Self) {
+        self.true_at = None;
         self.facts.extend(other.facts.iter().cloned());
         other.until.into_iter().for_each(|until| self.end_at(until));
     }
@@ -74,6 +79,14 @@ impl Proof {
             fact.created
                 .map_or(fact.changed == changed, |own| own == created)
         })
+    }
+
+    /// The same proof, unless one of its objects has changed.
+    pub(super) fn checked(mut self, registry: &Registry) -> Option<Self> {
+        let view = registry.reader().view();
+        self.true_at = Some(view.revision);
+        self.all(&view, |fact, (_, changed)| fact.changed == changed)
+            .then_some(self)
     }
 
     /// Whether it holds, and none of its objects has changed at all.
@@ -88,11 +101,15 @@ impl Proof {
         }
         self.facts.is_empty() || {
             let view = registry.reader().view();
-            let found = |fact: &Fact| view.index.revisions(fact.key.as_bytes());
-            self.facts
-                .iter()
-                .all(|fact| found(fact).is_some_and(|found| is_true(fact, found)))
+            self.true_at == Some(view.revision) || self.all(&view, is_true)
         }
+    }
+
+    fn all(&self, view: &View, is_true: impl Fn(&Fact, (i64, i64)) -> bool) -> bool {
+        let found = |fact: &Fact| view.index.revisions(fact.key.as_bytes());
+        self.facts
+            .iter()
+            .all(|fact| found(fact).is_some_and(|found| is_true(fact, found)))
     }
 
     /// Lets a transaction fail unless it holds.

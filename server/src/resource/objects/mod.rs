@@ -68,6 +68,8 @@ impl Registry {
 
     /// Returns once this member has applied all writes that were acknowledged before.
     pub(crate) async fn barrier(&self) -> Result<(), Status> {
+        // As in `commit`: requests that have arrived together share one question to the leader.
+        tokio::task::yield_now().await;
         let call = self.call();
         self.node.read_barrier(&call).await.map_err(error::of_read)
     }
