@@ -178,9 +178,10 @@ fn views_are_dropped_when_they_hold_too_much_memory() {
     };
     let mut machine = Machine::open(Arc::new(MemoryEngine::new()), options).unwrap();
     let reader = machine.reader();
-    let large = "v".repeat(1 << 20);
+    // Much larger values would not stay in memory.
+    let large = "v".repeat(100 << 10);
     let put_all = |machine: &mut Machine| {
-        for number in 0..30 {
+        for number in 0..300 {
             apply(machine, vec![Op::Put(put(&format!("k{number}"), &large))]);
         }
     };
@@ -190,7 +191,7 @@ fn views_are_dropped_when_they_hold_too_much_memory() {
     apply(&mut machine, vec![Op::Put(put("k0", &large))]);
     reader.expire_pages(SECOND);
     let holding = reader.holding();
-    assert!(holding.views == 1 && holding.bytes > 1 << 20, "{holding:?}");
+    assert!(holding.views == 1 && holding.bytes > 100 << 10, "{holding:?}");
     put_all(&mut machine);
     reader.expire_pages(SECOND);
     assert_eq!(reader.holding().views, 0);

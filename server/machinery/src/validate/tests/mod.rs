@@ -339,6 +339,15 @@ fn refuses_change(kind: &str, edits: &[(&str, Value)], wanted: &[&str]) {
 }
 
 #[test]
+fn a_template_is_checked_only_when_it_changes() {
+    let bad = ("/spec/template/spec/containers/0/name", json!("No name"));
+    let old = edited("Deployment", std::slice::from_ref(&bad));
+    let new = edited("Deployment", &[bad, ("/spec/replicas", json!(7))]);
+    let errors = |old: &Value| updated(&kind_of(old), &new, old, "").len();
+    assert_eq!((errors(&good("Deployment")), errors(&old)), (1, 0));
+}
+
+#[test]
 fn valid_objects_can_be_created_and_updated_without_changes() {
     for object in good_objects() {
         let kind = kind_of(&object);
