@@ -191,7 +191,10 @@ fn views_are_dropped_when_they_hold_too_much_memory() {
     apply(&mut machine, vec![Op::Put(put("k0", &large))]);
     reader.expire_pages(SECOND);
     let holding = reader.holding();
-    assert!(holding.views == 1 && holding.bytes > 100 << 10, "{holding:?}");
+    assert!(
+        holding.views == 1 && holding.bytes > 100 << 10,
+        "{holding:?}"
+    );
     put_all(&mut machine);
     reader.expire_pages(SECOND);
     assert_eq!(reader.holding().views, 0);
