@@ -268,7 +268,9 @@ async fn a_member_whose_data_differs_from_the_majority_is_found_after_its_start(
     );
     damage(&cluster.path(follower));
     let mut changed = cluster.launch(follower);
-    changed.wait_for_log("its data differs from that of most members");
+    let line = changed.wait_for_log("its data differs from that of most members");
+    // A member that really has the only copy can be found in this way, too.
+    assert!(line.contains("only copy of an acknowledged"), "{line}");
     cluster.put(leader, "after", "1").await;
 }
 
