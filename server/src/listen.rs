@@ -13,6 +13,7 @@
 //! - bytes waiting to be sent on a stream: the stream's body is not asked for more.
 
 mod arriving;
+mod gather;
 mod places;
 mod socket;
 
@@ -41,6 +42,7 @@ pub use self::arriving::{Arriving, Broken};
 pub use self::socket::{Bound, Socket, Speech};
 
 use self::arriving::Budget;
+use self::gather::Gathering;
 use self::places::{Answer, Busy, Place, Places, Usage};
 use self::socket::{Listening, Moving, Raw};
 use crate::etcd::Body;
@@ -469,7 +471,8 @@ async fn serve<S: Serve>(
             let response = if busy.is_too_much() {
                 too_many()
             } else {
-                service.respond(peer, request).await
+                // Its state is some kilobytes. Outside of a box, it would be copied four times on the way to its task.
+                Box::pin(service.respond(peer, request)).await
             };
             Ok::<_, Infallible>(response.map(|body| Answer::new(body, busy)))
         }
@@ -482,25 +485,27 @@ async fn serve<S: Serve>(
     };
     match protocol {
         Protocol::Http2 => {
-            let served = hyper::server::conn::http2::Builder::new(OnShard)
-                .timer(TokioTimer::new())
-                .initial_stream_window_size(STREAM_WINDOW)
-                .initial_connection_window_size(CONNECTION_WINDOW)
-                .max_frame_size(MAX_FRAME)
-                .max_concurrent_streams(options.max_concurrent_streams)
-                .max_header_list_size(MAX_HEADERS)
-                .max_send_buf_size(SEND_BUFFER)
-                .keep_alive_interval(options.keepalive_interval)
-                .keep_alive_timeout(options.keepalive_timeout)
-                .auto_date_header(false)
-                .serve_connection(TokioIo::new(stream), service);
-            until(
-                ending,
-                served,
-                |served| served.graceful_shutdown(),
-                FAREWELL,
-            )
-            .await
+            let work = |stream| {
+                let served = hyper::server::conn::http2::Builder::new(OnShard)
+                    .timer(TokioTimer::new())
+                    .initial_stream_window_size(STREAM_WINDOW)
+                    .initial_connection_window_size(CONNECTION_WINDOW)
+                    .max_frame_size(MAX_FRAME)
+                    .max_concurrent_streams(options.max_concurrent_streams)
+                    .max_header_list_size(MAX_HEADERS)
+                    .max_send_buf_size(SEND_BUFFER)
+                    .keep_alive_interval(options.keepalive_interval)
+                    .keep_alive_timeout(options.keepalive_timeout)
+                    .auto_date_header(false)
+                    .serve_connection(TokioIo::new(stream), service);
+                until(
+                    ending,
+                    served,
+                    |served| served.graceful_shutdown(),
+                    FAREWELL,
+                )
+            };
+            Gathering::run(stream, work).await?
         }
         Protocol::Http1 => {
             let served = hyper::server::conn::http1::Builder::new()
