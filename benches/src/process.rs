@@ -57,6 +57,22 @@ impl Usage {
     }
 }
 
+/// CPU time of the threads that a process has now. [`Usage`] also counts those that have ended, but only in steps of 10 ms.
+pub(crate) fn exact_cpu_seconds(pid: u32) -> Result<f64> {
+    let threads = fs::read_dir(format!("/proc/{pid}/task"))
+        .with_context(|| format!("threads of process {pid}"))?;
+    let nanoseconds = |thread: fs::DirEntry| {
+        let text = fs::read_to_string(thread.path().join("schedstat")).ok()?;
+        text.split(' ').next()?.parse::<u64>().ok()
+    };
+    let sum: u64 = threads.flatten().filter_map(nanoseconds).sum();
+    anyhow::ensure!(
+        sum > 0,
+        "this kernel does not tell the CPU time of threads (schedstat)"
+    );
+    Ok(sum as f64 / 1e9)
+}
+
 /// CPU time of the children of this process that have ended.
 pub(crate) fn cpu_seconds_of_ended_children() -> Result<f64> {
     let stat = fs::read_to_string("/proc/self/stat").context("reading /proc/self/stat")?;

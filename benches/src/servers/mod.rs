@@ -39,7 +39,7 @@ etcd comes from the variable ETCD (path of the binary), else from the PATH, else
 #[derive(Clone)]
 pub(crate) struct Side {
     pub(crate) kind: Kind,
-    binary: PathBuf,
+    pub(crate) binary: PathBuf,
     /// If set, clients use TLS and show a certificate. Members of a cluster speak without TLS to each other.
     certificates: Option<Certificates>,
 }

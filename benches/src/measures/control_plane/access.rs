@@ -8,10 +8,10 @@ use futures_util::future::join_all;
 use http::Method;
 use serde_json::{Value, json};
 
-use super::SERVERS;
 use super::api::{Api, Call};
-use super::objects::cost;
+use super::objects::{Calls, costs};
 use super::plane::{Plane, Setup};
+use super::{HOLDFAST, SERVERS};
 use crate::args::{Args, Command};
 use crate::report::{self, Found, Goal, Layout, Limit, Report};
 use crate::servers::Certificates;
@@ -24,7 +24,8 @@ pub(crate) const COMMAND: Command = Command {
     help: &[
         "\
 server CPU of a get for three users, and its latency beside a flood, on one node of Holdfast and on kube-apiserver with etcd
-  --rounds N          times that each is measured (51)",
+  --rounds N          times that each is measured (51)
+  --before PATH       an older binary of Holdfast; its gets are measured in the same rounds",
         super::PROGRAMS,
         report::HELP,
     ],
@@ -33,6 +34,8 @@ server CPU of a get for three users, and its latency beside a flood, on one node
 
 const ADMIN: &str = "get of an administrator, us";
 const ROLES: &str = "a role among 1,000 bindings adds, us";
+const BEFORE: &str = "get of an administrator on the older binary, us";
+const SINCE: &str = "a get with a role costs more than that, us";
 const HEADER: &str = "to receive a token adds, us";
 const TOKEN: &str = "to check it adds, us";
 const ALONE: &str = "p99 of a get alone, ms";
@@ -40,6 +43,7 @@ const BESIDE: [(&str, &str); 2] = [("gets", "/m0"), ("lists", "")];
 
 const GOALS: &[Goal] = &[
     (ROLES, "", Limit::AtMost(2.0)),
+    (SINCE, "", Limit::AtMost(2.0)),
     (TOKEN, "", Limit::AtMost(3.0)),
 ];
 
@@ -61,9 +65,18 @@ fn main(args: &Args) -> Result<()> {
             eprintln!("{server}: {row}: {value:.2}");
             found.push(Found::one(row, server, value));
         };
-        setup.run(server, |plane| {
-            measure(plane, &setup.certificates, rounds, &mut note)
-        })?;
+        let mut run = |before: Option<&Plane>| {
+            setup.run(server, |plane| {
+                measure(plane, before, &setup.certificates, rounds, &mut note)
+            })
+        };
+        match args.text("before").filter(|_| server == HOLDFAST) {
+            Some(binary) => setup.run_other(binary, |before| {
+                make_maps(&mut before.api)?;
+                run(Some(before))
+            })?,
+            None => run(None)?,
+        }
     }
     let mut report = Report::new(conditions);
     report.say(format!(
@@ -75,11 +88,16 @@ fn main(args: &Args) -> Result<()> {
     report.publish(args, &found)
 }
 
-/// Makes the objects and the bindings, and returns the token of a service account.
-fn prepare(api: &mut Api) -> Result<String> {
+fn make_maps(api: &mut Api) -> Result<()> {
     for number in 0..500 {
         api.create(MAPS, &json!({ "metadata": { "name": format!("m{number}") }, "data": { "a": "x".repeat(700) } }))?;
     }
+    Ok(())
+}
+
+/// Makes the objects and the bindings, and returns the token of a service account.
+fn prepare(api: &mut Api) -> Result<String> {
+    make_maps(api)?;
     let rbac = "/apis/rbac.authorization.k8s.io/v1/namespaces/default";
     let rule = json!({ "verbs": ["get", "list"], "apiGroups": [""], "resources": ["configmaps"] });
     api.create(
@@ -110,6 +128,7 @@ fn prepare(api: &mut Api) -> Result<String> {
 
 fn measure(
     plane: &mut Plane,
+    before: Option<&Plane>,
     certificates: &Certificates,
     rounds: u32,
     note: &mut dyn FnMut(&str, f64),
@@ -124,12 +143,22 @@ fn measure(
     };
     let get = |client, _, _: &str| Call::get(format!("{MAPS}/m{client}"));
     let get_with_token = |client, number, version: &str| with_token(get(client, number, version));
-    for _ in 0..rounds {
-        let admin = cost(plane, &plane.api, &get)?;
-        let by_role = cost(plane, &user, &get)?;
+    let mut sorts: Vec<(&Plane, _, Calls<'_>)> = vec![
+        (plane, &plane.api, &get),
+        (plane, &user, &get),
         // Beside a good certificate, nobody looks at the token.
-        let unchecked = cost(plane, &user, &get_with_token)?;
-        let checked = cost(plane, &account, &get_with_token)?;
+        (plane, &user, &get_with_token),
+        (plane, &account, &get_with_token),
+    ];
+    sorts.extend(before.map(|before| (before, &before.api, &get as Calls<'_>)));
+    for _ in 0..rounds {
+        let [admin, by_role, unchecked, checked, ref then @ ..] = costs(&sorts)?[..] else {
+            unreachable!("each sort has its cost");
+        };
+        if let [then] = then {
+            note(BEFORE, *then);
+            note(SINCE, by_role - then);
+        }
         note(ADMIN, admin);
         note(ROLES, by_role - admin);
         note(HEADER, unchecked - by_role);

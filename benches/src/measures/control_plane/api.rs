@@ -18,9 +18,8 @@ pub(super) const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deploymen
 /// Among so many Deployments the pods are divided.
 const PARTS: u32 = 10;
 
-/// How many clients make calls at once, and for how long.
+/// How many clients make calls at once.
 pub(super) const CLIENTS: usize = 64;
-const FLOOD: Duration = Duration::from_millis(500);
 
 /// A request. A `PATCH` is an apply.
 pub(super) struct Call {
@@ -135,8 +134,12 @@ impl Api {
 
     /// Lets many clients make calls for a while, and says how many they made. `call` gets the number of the client, that of
     /// the call, and the `resourceVersion` in the client's last answer.
-    pub(super) fn flood(&self, call: &dyn Fn(usize, u32, &str) -> Call) -> Result<u32> {
-        let end = Instant::now() + FLOOD;
+    pub(super) fn flood(
+        &self,
+        time: Duration,
+        call: &dyn Fn(usize, u32, &str) -> Call,
+    ) -> Result<u32> {
+        let end = Instant::now() + time;
         let client = |client, mut channel: Channel| async move {
             let (mut count, mut version) = (0, String::new());
             while Instant::now() < end {

@@ -1,5 +1,6 @@
 //! What single requests cost a Kubernetes API: applies, updates with owners and rules, and very many definitions.
 
+use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -22,7 +23,8 @@ pub(crate) const COMMAND: Command = Command {
         "\
 server CPU of single requests, on one node of Holdfast and on kube-apiserver with etcd; prints a table
   --rounds N          times that each request is measured (21)
-  --definitions N     definitions with five versions each, which only Holdfast gets (1000)",
+  --definitions N     definitions with five versions each, which only Holdfast gets (1000)
+  --before PATH       compare with an older binary of Holdfast instead, in the same rounds",
         super::PROGRAMS,
         report::HELP,
     ],
@@ -61,6 +63,9 @@ fn main(args: &Args) -> Result<()> {
         args.value("rounds")?.unwrap_or(21),
         args.value("definitions")?.unwrap_or(1000),
     );
+    if let Some(before) = args.text("before") {
+        return beside_older(args, before, rounds);
+    }
     let names = args.choice("servers", &SERVERS)?;
     let (setup, conditions) = Setup::new(args, &names, None)?;
     let mut found = Vec::new();
@@ -69,7 +74,10 @@ fn main(args: &Args) -> Result<()> {
             eprintln!("{server}: {row}: {value:.1}");
             found.push(Found::one(row, server, value));
         };
-        setup.run(server, |plane| requests(plane, rounds, &mut note))?;
+        setup.run(server, |plane| {
+            prepare(plane)?;
+            (0..rounds).try_for_each(|_| round(plane, &mut note))
+        })?;
         if server == HOLDFAST && definitions > 0 {
             setup.run_holdfast(|plane, holdfast| {
                 many_definitions(plane, definitions, &mut note)?;
@@ -88,18 +96,53 @@ fn main(args: &Args) -> Result<()> {
     report.publish(args, &found)
 }
 
-/// Server CPU for one of many calls, in microseconds.
-pub(super) fn cost(
-    plane: &Plane,
-    api: &api::Api,
-    call: &dyn Fn(usize, u32, &str) -> Call,
-) -> Result<f64> {
-    let before = plane.server_usage()?.cpu_seconds;
-    let count = api.flood(call)?;
-    Ok((plane.server_usage()?.cpu_seconds - before) * 1e6 / f64::from(count))
+/// The two binaries take turns, so a change in the speed of the machine meets both.
+fn beside_older(args: &Args, binary: &str, rounds: u32) -> Result<()> {
+    const NAMES: [&str; 2] = [HOLDFAST, "before"];
+    let (setup, conditions) = Setup::new(args, &[HOLDFAST], None)?;
+    let mut found = Vec::new();
+    setup.run_other(binary, |before| {
+        prepare(before)?;
+        setup.run(HOLDFAST, |now| {
+            prepare(now)?;
+            let sides = NAMES.into_iter().zip([&*now, &*before]);
+            (0..rounds)
+                .flat_map(|_| sides.clone())
+                .try_for_each(|(name, plane)| {
+                    round(plane, &mut |row, value| {
+                        found.push(Found::one(row, name, value))
+                    })
+                })
+        })
+    })?;
+    let mut report = Report::new(conditions);
+    report.say(format!("Times in us are the CPU of the server for one request. A figure is the median of {rounds} rounds."));
+    report.show(Layout::of_figures("request", &NAMES, GOALS).table(&found));
+    report.publish(args, &found)
 }
 
-fn requests(plane: &mut Plane, rounds: u32, note: &mut dyn FnMut(&str, f64)) -> Result<()> {
+/// Makes a call from the number of a client, that of the call, and the `resourceVersion` in the client's last answer.
+pub(super) type Calls<'a> = &'a dyn Fn(usize, u32, &str) -> Call;
+
+/// Server CPU for one call of each sort, in microseconds. Each sort runs for half a second. They take several turns, because
+/// the speed of a shared machine changes within a second by more than they differ.
+pub(super) fn costs(sorts: &[(&Plane, &api::Api, Calls<'_>)]) -> Result<Vec<f64>> {
+    let turns = if sorts.len() > 1 { 5 } else { 1 };
+    let mut sums = vec![(0.0, 0); sorts.len()];
+    for _ in 0..turns {
+        for ((plane, api, calls), (seconds, count)) in sorts.iter().zip(&mut sums) {
+            let before = plane.server_cpu_seconds()?;
+            *count += api.flood(Duration::from_millis(500) / turns, calls)?;
+            *seconds += plane.server_cpu_seconds()? - before;
+        }
+    }
+    Ok(sums
+        .iter()
+        .map(|(seconds, count)| seconds * 1e6 / f64::from(*count))
+        .collect())
+}
+
+fn prepare(plane: &mut Plane) -> Result<()> {
     plane.api.create(
         DEFINITIONS,
         &definition("ruled.example.com", 0, 1, &ruled_schema()),
@@ -121,36 +164,43 @@ fn requests(plane: &mut Plane, rounds: u32, note: &mut dyn FnMut(&str, f64)) -> 
         ))?;
         plane.api.create(RULED, &ruled(client, 0, ""))?;
     }
+    Ok(())
+}
+
+fn round(plane: &Plane, note: &mut dyn FnMut(&str, f64)) -> Result<()> {
+    // Each call has another number of replicas, so that it changes its object even if it is the only one of a turn.
+    let calls = &Cell::new(1);
     let deployment = |method: Method, kind: &'static str| {
-        move |client, number, _: &str| {
+        move |client, _, _: &str| {
             let name = format!("{kind}-{client}");
             Call::new(
                 method.clone(),
                 format!("{DEPLOYMENTS}/{name}?fieldManager=holdfast-bench"),
-                &api::deployment(&name, number),
+                &api::deployment(&name, calls.replace(calls.get() + 1)),
             )
         }
     };
-    for _ in 0..rounds {
-        note(
-            APPLY,
-            cost(plane, &plane.api, &deployment(Method::PATCH, "applied"))?,
-        );
-        let with = cost(plane, &plane.api, &deployment(Method::PUT, "owned"))?;
-        let without = cost(plane, &plane.api, &deployment(Method::PUT, "unowned"))?;
-        note(UPDATE, with);
-        note(UNOWNED, without);
-        note(OWNERS, (with / without - 1.0) * 100.0);
-        let update = |client, number, version: &str| match version {
-            "" => Call::get(format!("{RULED}/o{client}")),
-            _ => Call::new(
-                Method::PUT,
-                format!("{RULED}/o{client}"),
-                &ruled(client, number, version),
-            ),
-        };
-        note(RULES, cost(plane, &plane.api, &update)?);
-    }
+    let cost = |calls| anyhow::Ok(costs(&[(plane, &plane.api, calls)])?[0]);
+    let applied = deployment(Method::PATCH, "applied");
+    note(APPLY, cost(&applied)?);
+    let (owned, unowned) = (
+        deployment(Method::PUT, "owned"),
+        deployment(Method::PUT, "unowned"),
+    );
+    let both = costs(&[(plane, &plane.api, &owned), (plane, &plane.api, &unowned)])?;
+    let (with, without) = (both[0], both[1]);
+    note(UPDATE, with);
+    note(UNOWNED, without);
+    note(OWNERS, (with / without - 1.0) * 100.0);
+    let update = |client, number, version: &str| match version {
+        "" => Call::get(format!("{RULED}/o{client}")),
+        _ => Call::new(
+            Method::PUT,
+            format!("{RULED}/o{client}"),
+            &ruled(client, number, version),
+        ),
+    };
+    note(RULES, cost(&update)?);
     Ok(())
 }
 

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 
 use crate::args::Args;
-use crate::process::Usage;
+use crate::process::{Usage, exact_cpu_seconds};
 use crate::servers::{
     Certificates, Conditions, Folder, Kind, Program, Server, Side, free_addresses, program, tools,
 };
@@ -155,9 +155,30 @@ impl<'a> Setup<'a> {
         &self,
         work: impl FnOnce(&mut Plane, &mut Server) -> Result<T>,
     ) -> Result<T> {
+        self.run_side(&Side::new(Kind::Api, self.args)?, &self.folder, work)
+    }
+
+    /// The same on another binary of Holdfast. It can run beside the usual one.
+    pub(super) fn run_other<T>(
+        &self,
+        binary: &str,
+        work: impl FnOnce(&mut Plane) -> Result<T>,
+    ) -> Result<T> {
+        let mut side = Side::new(Kind::Api, self.args)?;
+        side.binary = binary.into();
+        self.run_side(&side, &self.folder.with_file_name("other"), |plane, _| {
+            work(plane)
+        })
+    }
+
+    fn run_side<T>(
+        &self,
+        side: &Side,
+        folder: &Path,
+        work: impl FnOnce(&mut Plane, &mut Server) -> Result<T>,
+    ) -> Result<T> {
         let authority = format!("--api-cert-dir={}", self.certificates.folder.display());
-        let side = Side::new(Kind::Api, self.args)?;
-        side.run(&self.folder, &[authority], |holdfast: &mut Server| {
+        side.run(folder, &[authority], |holdfast: &mut Server| {
             let address = holdfast.encrypted_api()?;
             work(
                 &mut self.start(address, vec![holdfast.pid()], None)?,
@@ -322,6 +343,11 @@ impl Plane {
         }
         self.peak_kib = self.peak_kib.max(self.server_usage()?.rss_kib);
         Ok(())
+    }
+
+    /// The CPU time of the servers, exact enough for a fraction of a second.
+    pub(super) fn server_cpu_seconds(&self) -> Result<f64> {
+        self.servers.iter().map(|pid| exact_cpu_seconds(*pid)).sum()
     }
 
     /// What the servers have used so far.
