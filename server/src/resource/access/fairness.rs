@@ -19,8 +19,8 @@ use tokio::time::{sleep, timeout};
 const READS: usize = 400;
 const WRITES: usize = 200;
 
-/// How many requests of each [`Sort`] a flow runs at the same time. Gets and writes mostly wait, for the leader and the disk, and lists compute. Large
-/// writes run on a few threads, of which a flow gets one.
+/// How many requests of each [`Sort`] a flow runs at the same time. Gets and writes mostly wait, for the leader and the
+/// disk, and lists compute. Large writes run on a few threads, of which a flow gets one.
 const SEATS: [usize; 4] = [2, 64, 32, 1];
 
 /// How many KiB may wait for the clients of a flow to read them: of long answers, and as many again of watches.
@@ -129,6 +129,8 @@ impl Seat<'_> {
 pub(crate) struct Fairness {
     /// For reads and for writes.
     levels: [[Semaphore; 2]; 4],
+    /// The queue that all administrators share.
+    administrators: Semaphore,
     flows: Mutex<HashMap<String, Arc<Flow>>>,
 }
 
@@ -142,6 +144,7 @@ impl Default for Fairness {
     fn default() -> Self {
         Self {
             levels: std::array::from_fn(|_| [Semaphore::new(READS), Semaphore::new(WRITES)]),
+            administrators: Semaphore::new(8 * QUEUE),
             flows: Mutex::default(),
         }
     }
@@ -173,11 +176,14 @@ impl Fairness {
         };
         let places = &self.levels[level as usize]
             [usize::from(matches!(sort, Sort::Write | Sort::LargeWrite))];
+        let weight = u32::try_from(1 + bytes / UNIT).unwrap_or(u32::MAX);
         if level == Level::Administrators {
-            return take(places);
+            return match take(places) {
+                Ok(seat) => Ok(seat),
+                Err(_) => Box::pin(self.wait_as_administrator(places, weight)).await,
+            };
         }
         let flow = self.flow(name);
-        let weight = u32::try_from(1 + bytes / UNIT).unwrap_or(u32::MAX);
         let Ok(queued) = flow.queue.clone().try_acquire_many_owned(weight) else {
             sleep(PAUSE).await;
             return Err(too_many());
@@ -206,6 +212,26 @@ impl Fairness {
         Ok(Seat {
             _place: place,
             of_flow: Some((flow.clone(), queued, seat)),
+        })
+    }
+
+    /// Upstream never refuses an administrator, and controllers send hundreds of writes at once.
+    async fn wait_as_administrator<'a>(
+        &self,
+        places: &'a Semaphore,
+        weight: u32,
+    ) -> Result<Seat<'a>, Status> {
+        let _queued = self
+            .administrators
+            .try_acquire_many(weight)
+            .map_err(|_| too_many())?;
+        let place = timeout(PATIENCE, places.acquire())
+            .await
+            .ok()
+            .and_then(Result::ok);
+        Ok(Seat {
+            _place: place.ok_or_else(too_many)?,
+            of_flow: None,
         })
     }
 
@@ -273,6 +299,22 @@ mod tests {
         assert!(list(&other).now_or_never().unwrap().is_ok());
         drop(running);
         assert!(asked.swap_remove(SEATS[0]).await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn an_administrator_waits_for_a_place_unless_too_much_waits() {
+        let (fairness, user) = (Fairness::default(), User::new("a", &[MASTERS]));
+        let write = |bytes| {
+            Box::pin(fairness.seat(&user, IpAddr::from([127, 0, 0, 1]), Sort::Write, bytes))
+        };
+        let mut running: Vec<_> = (0..WRITES)
+            .filter_map(|_| write(0).now_or_never())
+            .collect();
+        let mut waiting = write((8 * QUEUE - 1) * UNIT);
+        assert!((&mut waiting).now_or_never().is_none());
+        assert!(write(0).await.is_err());
+        running.pop();
+        assert!(waiting.await.is_ok());
     }
 
     #[tokio::test]

@@ -166,7 +166,7 @@ impl Api {
         }
         options::check(&request)?;
         if request.verb == "watch" {
-            // Administrators have no queue, so a limit would refuse some of many watches that begin at once.
+            // Thousands of an administrator's watches may begin at once, which is more than may wait.
             let seat = match request.pass.user.is_in(machinery::access::MASTERS) {
                 true => None,
                 false => Some(self.seat(&request, visit).await?),
