@@ -203,9 +203,9 @@ impl Kind {
     pub fn key(&self, namespace: &str, name: &str) -> String {
         let prefix = &self.prefix;
         match (self.namespaced, namespace) {
-            (true, "") => format!("/registry/{prefix}/"),
-            (true, _) => format!("/registry/{prefix}/{namespace}/{name}"),
-            (false, _) => format!("/registry/{prefix}/{name}"),
+            (true, "") => ["/registry/", prefix, "/"].concat(),
+            (true, _) => ["/registry/", prefix, "/", namespace, "/", name].concat(),
+            (false, _) => ["/registry/", prefix, "/", name].concat(),
         }
     }
 

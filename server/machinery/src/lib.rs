@@ -7,6 +7,7 @@
 pub mod access;
 pub mod admission;
 mod amounts;
+pub mod by_name;
 pub mod cel;
 pub mod convert;
 pub mod custom;

@@ -1,12 +1,13 @@
 //! Schemas of kinds as trees, made from upstream's published definitions: which fields an object has, of which type,
 //! and how lists and maps merge. Descriptions are left out: only [`documents`] has them.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::io::Read as _;
 use std::sync::LazyLock;
 
 use serde_json::Value;
 
+use crate::by_name::ByName;
 use crate::custom::Rules;
 
 /// The definitions as OpenAPI v3 schemas, compressed; `import schemas` makes the file.
@@ -73,7 +74,7 @@ pub enum Shape {
 #[derive(Clone, Debug, Default)]
 pub struct Fields {
     /// By name.
-    pub fields: BTreeMap<Box<str>, Schema>,
+    pub fields: ByName<Schema>,
     /// The fields that must be there.
     pub required: Vec<Box<str>>,
 }

@@ -52,14 +52,14 @@ fn fill_inside(value: &mut Value, schema: &Schema, room: &mut Room) {
     }
     match (value, &schema.shape) {
         (Value::Object(object), Shape::Object(fields)) => {
-            for (name, field) in &fields.fields {
+            for (name, field) in fields.fields.iter() {
                 let Some(schema) = own(field) else {
                     continue;
                 };
                 if default(schema).is_none() && !inside(schema).defaults {
                     continue;
                 }
-                match (object.get_mut(&**name), default(schema)) {
+                match (object.get_mut(name), default(schema)) {
                     (Some(value), _) => fill_value(value, schema, room),
                     (None, Some(default)) => {
                         let Some(mut value) = room.take(default) else {

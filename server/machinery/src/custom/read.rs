@@ -267,28 +267,30 @@ fn complete(object: &mut Schema) {
             ..Rules::default()
         }))
     };
-    for name in ["apiVersion", "kind"] {
-        fields.fields.entry(name.into()).or_insert_with(|| Schema {
-            shape: Shape::Text(schema::Format::Plain),
-            rules: implied(),
+    fields.fields.change(|fields| {
+        for name in ["apiVersion", "kind"] {
+            fields.entry(name.into()).or_insert_with(|| Schema {
+                shape: Shape::Text(schema::Format::Plain),
+                rules: implied(),
+                ..Schema::default()
+            });
+        }
+        let Some(metadata) = *METADATA else {
+            return;
+        };
+        let rules = match fields.remove("metadata") {
+            None => implied(),
+            Some(declared) => Some(Box::new(Rules {
+                inside: inside(&declared),
+                declared: Some(Box::new(declared)),
+                ..Rules::default()
+            })),
+        };
+        let metadata = Schema {
+            shape: Shape::Defined(metadata),
+            rules,
             ..Schema::default()
-        });
-    }
-    let Some(metadata) = *METADATA else {
-        return;
-    };
-    let rules = match fields.fields.remove("metadata") {
-        None => implied(),
-        Some(declared) => Some(Box::new(Rules {
-            inside: inside(&declared),
-            declared: Some(Box::new(declared)),
-            ..Rules::default()
-        })),
-    };
-    let metadata = Schema {
-        shape: Shape::Defined(metadata),
-        rules,
-        ..Schema::default()
-    };
-    fields.fields.insert("metadata".into(), metadata);
+        };
+        fields.insert("metadata".into(), metadata);
+    });
 }

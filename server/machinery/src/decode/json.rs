@@ -143,14 +143,14 @@ impl<'b, 'f, 's, 'g> Parser<'b, 'f, 's, 'g> {
                 self.skip(depth)?;
                 continue;
             };
-            match names.contains(&name.as_ref()) {
+            match names.contains(&name) {
                 true => self.findings.duplicate(place, name),
                 false => names.push(name),
             }
-            let before = object.remove(name.as_ref());
+            let before = object.remove(name);
             let inner = Place::Field(place, name, definition);
             if let Some(value) = self.known(schema, &inner, depth, before)? {
-                object.insert(String::from(&**name), value);
+                object.insert(String::from(name), value);
             }
         }
         Ok(Value::Object(object))

@@ -186,7 +186,8 @@ impl Plan {
 
 /// All plans.
 pub(super) struct Table {
-    plans: HashMap<Definition, Plan>,
+    /// By the number of the definition.
+    plans: Vec<Option<Plan>>,
     created: HashMap<Definition, Value>,
     /// The definition of times that are written with their microseconds.
     pub(super) micro_time: Option<Definition>,
@@ -238,8 +239,13 @@ impl Table {
             definitions
                 .filter_map(move |name| Some((schemas.short(&name)?, created.status.clone())))
         });
+        let mut numbered = Vec::new();
+        for (definition, plan) in plans {
+            numbered.resize_with(numbered.len().max(definition.number() + 1), || None);
+            numbered[definition.number()] = Some(plan);
+        }
         Self {
-            plans,
+            plans: numbered,
             created: created.collect(),
             micro_time: schemas.short("io.k8s.apimachinery.pkg.apis.meta.v1.MicroTime"),
         }
@@ -247,7 +253,7 @@ impl Table {
 
     /// What is to be done with objects of a definition, if anything.
     pub(super) fn plan(&self, definition: Definition) -> Option<&Plan> {
-        self.plans.get(&definition)
+        self.plans.get(definition.number())?.as_ref()
     }
 
     /// The status of a new object. `None` if the status stays as the client sent it.
@@ -302,7 +308,8 @@ fn form_plan(schemas: &Schemas, definition: Definition, form: Option<&FormText>)
     };
     let is_dropped = |name: &str| form.is_some_and(|form| form.dropped.contains(name));
     let dropped = fields.fields.iter().filter(|(name, field)| {
-        let is_written = is_kept(name) || (fields.required.contains(*name) && !is_dropped(name));
+        let is_written = is_kept(name)
+            || (fields.required.iter().any(|one| **one == **name) && !is_dropped(name));
         !is_written && has_empty_value(schemas, &field.shape)
     });
     let objects = form.into_iter().flat_map(|form| &form.objects);
@@ -311,7 +318,7 @@ fn form_plan(schemas: &Schemas, definition: Definition, form: Option<&FormText>)
         .map(|name| (name.as_str().into(), Value::Object(Map::new())))
         .chain(zeros.map(|(name, value)| (name.as_str().into(), value.clone())));
     Plan {
-        dropped: dropped.map(|(name, _)| name.clone()).collect(),
+        dropped: dropped.map(|(name, _)| name.into()).collect(),
         added: added.collect(),
         ..Plan::default()
     }

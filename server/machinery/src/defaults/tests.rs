@@ -161,7 +161,7 @@ impl Chance {
             }
             Shape::Object(fields) => {
                 let mut object = Map::new();
-                for (name, field) in &fields.fields {
+                for (name, field) in fields.fields.iter() {
                     if self.below(3) != 0 {
                         object.insert(name.to_string(), self.value(field, depth + 1));
                     }

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::Value;
-use serde_json::value::RawValue;
 
 use super::set::{Set, write_escaped};
+use super::text::{self, Cursor};
 
 /// With more entries of updates than these, the oldest are joined.
 const MOST_UPDATES: usize = 10;
@@ -25,7 +25,7 @@ pub(super) enum FieldsType {
 
 #[derive(Clone, Debug, Deserialize, PartialEq)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Entry<'a, Fields = Set> {
+pub(super) struct Entry<'a> {
     #[serde(borrow, default)]
     pub(super) manager: Cow<'a, str>,
     pub(super) operation: Operation,
@@ -36,7 +36,7 @@ pub(super) struct Entry<'a, Fields = Set> {
     pub(super) time: Cow<'a, str>,
     pub(super) fields_type: FieldsType,
     #[serde(default, rename = "fieldsV1")]
-    pub(super) fields: Fields,
+    pub(super) fields: Set,
     /// If not empty, the fields are still this text. Most writes change few entries, and copy the others.
     #[serde(skip)]
     pub(super) unread: &'a str,
@@ -44,7 +44,39 @@ pub(super) struct Entry<'a, Fields = Set> {
     pub(super) subresource: Cow<'a, str>,
 }
 
-impl Entry<'_> {
+impl<'a> Entry<'a> {
+    /// Reads what [`Entry::write`] has written between the braces, but not the fields. `None` if it is written otherwise.
+    fn glance(text: &'a str) -> Option<Self> {
+        let mut text = Cursor(text);
+        let manager = text.field("\"manager\":")?;
+        let operation = match text.field("\"operation\":")? {
+            "Apply" => Operation::Apply,
+            "Update" => Operation::Update,
+            _ => return None,
+        };
+        let (api_version, time) = (text.field("\"apiVersion\":")?, text.field("\"time\":")?);
+        text.eat("\"fieldsType\":\"FieldsV1\",\"fieldsV1\":")?;
+        let (unread, subresource) = match text.0.strip_suffix('"') {
+            Some(rest) => {
+                let (rest, subresource) = rest.rsplit_once('"')?;
+                (rest.strip_suffix(",\"subresource\":")?, subresource)
+            }
+            None => (text.0, ""),
+        };
+        (unread.starts_with("{\"") && unread.ends_with('}') && !subresource.contains('\\')).then(
+            || Self {
+                manager: manager.into(),
+                operation,
+                api_version: api_version.into(),
+                time: time.into(),
+                fields_type: FieldsType::FieldsV1,
+                fields: Set::default(),
+                unread,
+                subresource: subresource.into(),
+            },
+        )
+    }
+
     /// Reads its fields, so that they can be changed.
     pub(super) fn open(&mut self) {
         if !self.unread.is_empty() {
@@ -132,26 +164,8 @@ impl<'a> Entries<'a> {
 
     /// The same, but the fields stay text until [`Entry::open`].
     pub(super) fn glance(text: &'a str) -> Self {
-        if text.is_empty() {
-            return Self::default();
-        }
-        let entries: Vec<Entry<'a, Option<&RawValue>>> =
-            serde_json::from_str(text).unwrap_or_default();
-        let closed = |entry: Entry<'a, Option<&'a RawValue>>| Entry {
-            manager: entry.manager,
-            operation: entry.operation,
-            api_version: entry.api_version,
-            time: entry.time,
-            fields_type: entry.fields_type,
-            fields: Set::default(),
-            unread: entry
-                .fields
-                .map(RawValue::get)
-                .filter(|text| text.starts_with("{\""))
-                .unwrap_or_default(),
-            subresource: entry.subresource,
-        };
-        Self::checked(entries.into_iter().map(closed).collect())
+        let entries = text::entries(text).and_then(|all| all.map(Entry::glance).collect());
+        entries.map_or_else(|| Self::read(text), Self::checked)
     }
 
     /// Reads the fields of all.
@@ -266,4 +280,80 @@ pub fn are_same(one: &str, other: &str) -> bool {
         entries
     };
     one == other || timeless(one) == timeless(other)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// A dependency could change this with the feature `preserve_order`. Then comparisons would find wrong differences.
+    #[test]
+    fn objects_have_their_fields_in_the_order_of_the_names() {
+        assert_eq!(json!({ "b": 1, "a": 2 }).to_string(), r#"{"a":2,"b":1}"#);
+    }
+
+    #[test]
+    fn a_glance_sees_what_a_parser_sees_whatever_the_names_are() {
+        let names = [
+            "",
+            "a",
+            "ä",
+            "},{",
+            "},{\"manager\":\"",
+            "}],",
+            "[",
+            "\"",
+            "\\",
+            ",\"subresource\":\"",
+            ".",
+        ];
+        let mut glanced = 0;
+        for [manager, field, subresource] in names
+            .iter()
+            .flat_map(|a| names.iter().flat_map(move |b| names.map(|c| [a, b, c])))
+        {
+            let key = format!("k:{}", json!({ "name": field }));
+            let fields = json!({ "f:a": { ".": {}, format!("f:{field}"): {}, key: { "f:b": {} } }, "f:z": {} });
+            let entry = |manager: &str, operation| {
+                json!({
+                    "manager": manager, "operation": operation, "apiVersion": "v1", "fieldsType": "FieldsV1", "fieldsV1": fields,
+                    "subresource": subresource,
+                })
+            };
+            let value = json!([entry("first", "Apply"), entry(manager, "Update")]);
+            let parsed = Entries::of(&value);
+            let text = parsed.clone().write();
+            assert!(
+                super::super::length(format!("{text},\"name\":[]").as_bytes())
+                    .is_none_or(|length| length == text.len())
+            );
+            let mut seen = Entries::glance(&text);
+            for (seen, parsed) in seen
+                .0
+                .iter()
+                .zip(&parsed.0)
+                .filter(|(seen, _)| !seen.unread.is_empty())
+            {
+                glanced += 1;
+                let sets = [
+                    Set::of(&["a", "z"]),
+                    Set::of(&["a.none", "z.y"]),
+                    Set::at(["a", field].into_iter()),
+                    Set::NOTHING,
+                ];
+                for set in sets.iter().chain([&parsed.fields]) {
+                    assert_eq!(
+                        set.common_with_text(seen.unread),
+                        Some(set.common(&parsed.fields)),
+                        "{text}"
+                    );
+                }
+            }
+            seen.open();
+            assert_eq!(seen, parsed, "{text}");
+        }
+        assert!(glanced > 100);
+    }
 }

@@ -5,7 +5,7 @@
 //!
 //! - here: what an update does to the owners; `apply`: what an apply does to object and owners; `scale`: the same through
 //!   that subresource;
-//! - `entries`, `set`: the owners and their fields;
+//! - `entries`, `set`: the owners and their fields; `text` looks into them without a parser;
 //! - `typed`, `table`, `versions`: what is known of kinds; `walk`: compares and merges values.
 
 mod apply;
@@ -13,10 +13,12 @@ mod entries;
 mod scale;
 mod set;
 mod table;
+mod text;
 mod typed;
 mod versions;
 mod walk;
 
+use std::borrow::Cow;
 use std::sync::LazyLock;
 
 use serde_json::{Value, json};
@@ -24,6 +26,7 @@ use serde_json::{Value, json};
 pub use self::entries::are_same;
 pub use self::scale::{from_scale, to_scale};
 pub use self::table::reset_metadata;
+pub use self::text::length;
 pub use self::versions::Converted;
 
 use self::entries::{Entries, Entry, FieldsType, Operation};
@@ -91,20 +94,17 @@ impl Differences<'_> {
     /// Opens the entries that are about to change. That of the writer stays as it is if it has all of the writer's fields.
     fn open(&self, entries: &mut Entries<'_>, mine: &Entry<'_>) {
         for (version, changes) in &self.0 {
-            let mut touched = changes.written.clone();
-            touched.add(changes.removed.clone());
             for entry in entries
                 .0
                 .iter_mut()
                 .filter(|entry| !entry.unread.is_empty() && version.is(&entry.api_version))
             {
-                let had = touched.common_with_text(entry.unread);
-                let stays = if entry.identity() == mine.identity() {
-                    had == mine.fields
+                let kept = if entry.identity() == mine.identity() {
+                    &mine.fields
                 } else {
-                    had.is_empty()
+                    &Set::NOTHING
                 };
-                if !stays {
+                if !changes.touch_only(entry.unread, kept) {
                     entry.open();
                 }
             }
@@ -243,7 +243,12 @@ impl<'a> Writer<'a> {
                 continue;
             };
             let (old, new) = (self.convert(old, version)?, self.convert(new, version)?);
-            let mut changes = comparer.compare(version.root(), Some(&old), Some(&new));
+            let mut changes = match (&old, &new) {
+                (Cow::Borrowed(old), Cow::Borrowed(new)) => {
+                    comparer.compare_different(version.root(), Some(old), Some(new))
+                }
+                _ => comparer.compare(version.root(), Some(&old), Some(&new)),
+            };
             // For a write to a custom object itself, upstream knows only in the written version what it cannot change.
             if self.kind.custom.is_none()
                 || !self.subresource.is_empty()

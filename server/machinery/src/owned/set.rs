@@ -3,9 +3,11 @@
 use std::cmp::Ordering;
 use std::fmt;
 
-use serde::de::{DeserializeSeed, Error, IgnoredAny, MapAccess, Visitor};
+use serde::de::{Error, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
+
+use super::text::Cursor;
 
 /// The way from a value to one of its parts.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -87,6 +89,12 @@ pub(super) struct Set {
 }
 
 impl Set {
+    /// No place at all.
+    pub(super) const NOTHING: Self = Self {
+        is_member: false,
+        below: Vec::new(),
+    };
+
     /// Only the value itself.
     pub(super) const ITSELF: Self = Self {
         is_member: true,
@@ -213,10 +221,55 @@ impl Set {
         common
     }
 
-    /// The intersection with a set that is still `fieldsV1`. It reads only what is on the way to its own members.
-    pub(super) fn common_with_text(&self, text: &str) -> Self {
-        let common = Common(self).deserialize(&mut serde_json::Deserializer::from_str(text));
-        common.unwrap_or_default()
+    /// The intersection with a set that is still `fieldsV1`. It reads only what is on the way to its own members. `None` if
+    /// only a parser can tell.
+    pub(super) fn common_with_text(&self, text: &str) -> Option<Self> {
+        self.common_at(&mut Cursor(text), true)
+    }
+
+    /// If `is_last`, nobody reads on, so the cursor may stay anywhere.
+    fn common_at(&self, text: &mut Cursor<'_>, is_last: bool) -> Option<Self> {
+        let (mut common, mut is_leaf, mut missing) = (Self::default(), true, self.below.len());
+        text.eat("{")?;
+        while text.eat("}").is_none() {
+            if is_last && missing == 0 && common.is_member == self.is_member {
+                break;
+            }
+            text.eat(",");
+            let quoted = text.string()?;
+            text.eat(":")?;
+            let place = match quoted.as_bytes() {
+                b"\".\"" => {
+                    common.is_member = self.is_member;
+                    None
+                }
+                [b'"', b'f', b':', name @ .., b'"'] if !name.contains(&b'\\') => {
+                    is_leaf = false;
+                    let name = &quoted[3..quoted.len() - 1];
+                    self.place(By::Name, name)
+                }
+                _ => {
+                    let Name::Step(step) = serde_json::from_str(quoted).ok()? else {
+                        return None;
+                    };
+                    is_leaf = false;
+                    self.place(step.by, &step.text)
+                }
+            };
+            let Some((step, wanted)) = place.map(|place| &self.below[place]) else {
+                text.skip_object()?;
+                continue;
+            };
+            missing = missing.checked_sub(1)?;
+            let is_done = is_last && missing == 0 && common.is_member == self.is_member;
+            common.push(|| step.clone(), wanted.common_at(text, is_done)?);
+            if is_done {
+                break;
+            }
+        }
+        common.is_member |= is_leaf && self.is_member;
+        common.sort();
+        Some(common)
     }
 
     /// Whether it has all members of another set.
@@ -348,42 +401,5 @@ impl<'de> Visitor<'de> for Set {
         self.is_member |= self.below.is_empty();
         self.sort();
         Ok(self)
-    }
-}
-
-/// Reads what `fieldsV1` has in common with a set.
-struct Common<'s>(&'s Set);
-
-impl<'de> DeserializeSeed<'de> for Common<'_> {
-    type Value = Set;
-
-    fn deserialize<D: Deserializer<'de>>(self, reader: D) -> Result<Set, D::Error> {
-        reader.deserialize_map(self)
-    }
-}
-
-impl<'de> Visitor<'de> for Common<'_> {
-    type Value = Set;
-
-    fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str("a set of fields")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Set, A::Error> {
-        let (mut common, mut is_leaf) = (Set::default(), true);
-        while let Some(name) = map.next_key::<Name>()? {
-            common.is_member |= matches!(name, Name::Itself);
-            is_leaf &= !matches!(name, Name::Step(_));
-            if let Name::Step(step) = name
-                && let Some(wanted) = self.0.get(&step)
-            {
-                common.push(|| step, map.next_value_seed(Common(wanted))?);
-            } else {
-                map.next_value::<IgnoredAny>()?;
-            }
-        }
-        common.is_member = (common.is_member || is_leaf) && self.0.is_member;
-        common.sort();
-        Ok(common)
     }
 }

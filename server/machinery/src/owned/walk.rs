@@ -1,5 +1,6 @@
 //! What is done with values along their type: list their fields, compare them, merge them, remove fields.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
@@ -107,6 +108,19 @@ pub(super) struct Changes {
     pub(super) removed: Set,
 }
 
+impl Changes {
+    /// Whether those of some fields that have changed are exactly these. The fields are still `fieldsV1`.
+    pub(super) fn touch_only(&self, fields: &str, these: &Set) -> bool {
+        self.removed
+            .common_with_text(fields)
+            .is_some_and(|had| had.is_empty())
+            && self
+                .written
+                .common_with_text(fields)
+                .is_some_and(|had| had == *these)
+    }
+}
+
 /// Compares values. `implies_nulls` says that they lack the fields that upstream has as null.
 #[derive(Clone, Copy)]
 pub(super) struct Comparer {
@@ -115,10 +129,20 @@ pub(super) struct Comparer {
 
 impl Comparer {
     pub(super) fn compare(self, of: Type<'_>, old: Option<&Value>, new: Option<&Value>) -> Changes {
-        let mut changes = Changes::default();
         if old == new {
-            return changes;
+            return Changes::default();
         }
+        self.compare_different(of, old, new)
+    }
+
+    /// The same for values that are known to differ.
+    pub(super) fn compare_different(
+        self,
+        of: Type<'_>,
+        old: Option<&Value>,
+        new: Option<&Value>,
+    ) -> Changes {
+        let mut changes = Changes::default();
         changes.written.is_member = old.is_none();
         changes.removed.is_member = new.is_none();
         let (before, after) = (old.map(|old| of.form(old)), new.map(|new| of.form(new)));
@@ -148,45 +172,62 @@ impl Comparer {
         }
     }
 
-    fn fields<'v>(
-        self,
-        of: Type<'_>,
-        old: Option<&'v Value>,
-        new: Option<&'v Value>,
-        changes: &mut Changes,
-    ) {
-        let get = |value: Option<&'v Value>, name: &String| {
-            value?
-                .get(name)
-                .or_else(|| self.nulls(of, value).contains(name).then_some(&Value::Null))
+    fn fields(self, of: Type<'_>, old: Option<&Value>, new: Option<&Value>, changes: &mut Changes) {
+        let mut note = |name: &str, before: Option<&Value>, after: Option<&Value>| {
+            // The other side may have the field as a null that it leaves out.
+            let implied = |side| {
+                self.nulls(of, side)
+                    .iter()
+                    .any(|one| one == name)
+                    .then_some(&Value::Null)
+            };
+            let (before, after) = (
+                before.or_else(|| implied(old)),
+                after.or_else(|| implied(new)),
+            );
+            if before != after {
+                let below = self.compare_different(of.field(name).0, before, after);
+                changes.written.push(|| Step::name(name), below.written);
+                changes.removed.push(|| Step::name(name), below.removed);
+            }
         };
-        let all = |value: Option<&'v Value>| {
-            let is_missing =
-                move |name: &&String| value.and_then(|value| value.get(*name)).is_none();
-            let nulls = self
-                .nulls(of, value)
-                .iter()
-                .filter(is_missing)
-                .map(|name| (name, &Value::Null));
-            value
-                .and_then(Value::as_object)
+        // Both have their fields in the order of the names.
+        let [mut before, mut after] = [old, new].map(|side| {
+            side.and_then(Value::as_object)
                 .into_iter()
                 .flatten()
-                .chain(nulls)
-        };
-        let mut note = |name: &str, before, after| {
-            let below = self.compare(of.field(name).0, before, after);
-            changes.written.push(|| Step::name(name), below.written);
-            changes.removed.push(|| Step::name(name), below.removed);
-        };
-        for (name, after) in all(new) {
-            let before = get(old, name);
-            if before != Some(after) {
-                note(name, before, Some(after));
-            }
+                .peekable()
+        });
+        loop {
+            let order = match (before.peek(), after.peek()) {
+                (Some((one, _)), Some((other, _))) => one.cmp(other),
+                (Some(_), None) => Ordering::Less,
+                (None, _) => Ordering::Greater,
+            };
+            let (one, other) = (
+                before.next_if(|_| order.is_le()),
+                after.next_if(|_| order.is_ge()),
+            );
+            let Some((name, _)) = one.or(other) else {
+                break;
+            };
+            note(
+                name,
+                one.map(|(_, value)| value),
+                other.map(|(_, value)| value),
+            );
         }
-        for (name, before) in all(old).filter(|(name, _)| get(new, name).is_none()) {
-            note(name, Some(before), None);
+        // Where only one side is an object, only that side has the nulls.
+        if let [Some(only), None] | [None, Some(only)] =
+            [old, new].map(|side| side.filter(|value| value.is_object()))
+        {
+            for name in self
+                .nulls(of, Some(only))
+                .iter()
+                .filter(|name| only.get(name).is_none())
+            {
+                note(name, None, None);
+            }
         }
     }
 

@@ -184,7 +184,11 @@ pub(super) fn check_change(kind: &Kind, new: &Place<'_>, old: &Place<'_>, report
         "deletionGracePeriodSeconds",
     ];
     for field in fields {
-        if new.at(field).is_there() {
+        if new
+            .value
+            .get(field)
+            .is_some_and(|value| !value.is_null() && *value != old.value[field])
+        {
             report.check_unchanged(&new.at(field), &old.at(field));
         }
     }

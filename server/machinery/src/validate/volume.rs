@@ -211,8 +211,8 @@ mod tests {
         let crate::schema::Shape::Object(fields) = &schemas.get(volume).shape else {
             panic!("a volume is an object")
         };
-        for name in fields.fields.keys().filter(|name| &***name != "name") {
-            let object = json!({ &**name: {} });
+        for (name, _) in fields.fields.iter().filter(|(name, _)| *name != "name") {
+            let object = json!({ name: {} });
             assert_eq!(sources(&Place::whole(&object)).len(), 1, "{name}");
         }
     }

@@ -80,9 +80,10 @@ impl Serve for Door {
             Reason::Forbidden if face::is_page(asked) && visit.user.is_some() => face::refusal(),
             _ => reply::status(&error, negotiate::takes_binary_errors(&asked.headers)),
         });
-        response
-            .headers_mut()
-            .insert(reply::AUDIT_ID.clone(), asked.id.clone());
+        // No id comes twice. Marked like this, it stays out of the table in which HTTP/2 remembers headers.
+        let mut id = asked.id.clone();
+        id.set_sensitive(true);
+        response.headers_mut().insert(reply::AUDIT_ID.clone(), id);
         self.0.note(&visit, response.status());
         response
     }

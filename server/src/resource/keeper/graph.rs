@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::resource::objects::stored;
 use crate::resource::strategy;
 
 /// The finalizers that this server removes itself.
@@ -47,7 +48,15 @@ pub(super) struct Owner {
 impl Head {
     /// Reads the value of a key. `None` if it is not an object.
     pub(super) fn read(value: &[u8]) -> Option<Self> {
-        let mut head: Self = serde_json::from_slice(value).ok()?;
+        let mut head = match stored::head(value) {
+            Some((kind, api_version, metadata)) => Self {
+                kind: kind.to_owned(),
+                api_version: api_version.to_owned(),
+                metadata,
+                is_uncounted: false,
+            },
+            None => serde_json::from_slice(value).ok()?,
+        };
         if head.is_quota() {
             let quota: Value = serde_json::from_slice(value).ok()?;
             let hard = &quota["spec"]["hard"];

@@ -11,7 +11,8 @@ use machinery::decode::{Media, decode};
 use machinery::kind::Kind;
 use machinery::schema::Schemas;
 use machinery::status::{Reason, Status};
-use machinery::{convert, custom, defaults};
+use machinery::{convert, custom, defaults, owned};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize as _, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
@@ -120,13 +121,32 @@ pub(crate) fn take_owners(value: &mut Value) -> Option<Value> {
 fn split(bytes: &[u8]) -> Option<(&[u8], &str, &[u8])> {
     let place = metadata(bytes)?;
     let rest = &bytes[after(bytes, place, OWNERS)?..];
-    let owners = <&RawValue>::deserialize(&mut serde_json::Deserializer::from_slice(rest))
-        .ok()?
-        .get();
+    let owners = match owned::length(rest) {
+        Some(length) => str::from_utf8(&rest[..length]).ok()?,
+        None => <&RawValue>::deserialize(&mut serde_json::Deserializer::from_slice(rest))
+            .ok()?
+            .get(),
+    };
     Some((
         &bytes[..place],
         owners,
         rest.strip_prefix(owners.as_bytes())?.strip_prefix(b",")?,
+    ))
+}
+
+/// Kind, apiVersion and metadata of stored bytes, without a look at the owners or at anything else. `None` unless these come first.
+pub(crate) fn head<T: DeserializeOwned>(bytes: &[u8]) -> Option<(&str, &str, T)> {
+    let kind = after(bytes, 0, b"{\"kind\":\"")?;
+    let text = |place| str::from_utf8(bytes.get(place)?).ok();
+    let fields = split(bytes)
+        .map(|(.., after)| after)
+        .or_else(|| bytes.get(metadata(bytes)?..))?;
+    let fields = [b"{", fields].concat();
+    let metadata = T::deserialize(&mut serde_json::Deserializer::from_slice(&fields)).ok()?;
+    Some((
+        text(kind..end_of_name(bytes, kind)?)?,
+        text(version(bytes)?)?,
+        metadata,
     ))
 }
 
@@ -199,7 +219,7 @@ pub(crate) fn write_typed(kind: &Kind, value: &Value) -> Vec<u8> {
 /// Appends the resourceVersion, and then `rest`: the JSON that begins with the first field of the metadata.
 fn put_revision(rest: &[u8], revision: i64, out: &mut Vec<u8>) {
     out.extend_from_slice(b"\"resourceVersion\":\"");
-    out.extend_from_slice(revision.to_string().as_bytes());
+    out.extend_from_slice(itoa::Buffer::new().format(revision).as_bytes());
     out.push(b'"');
     if rest.first() != Some(&b'}') {
         out.push(b',');

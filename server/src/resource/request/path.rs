@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use http::Method;
 use percent_encoding::percent_decode_str;
+use smallvec::SmallVec;
 
 /// What a path asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,17 +83,17 @@ impl Path {
         if trimmed.is_empty() {
             return Self::Root;
         }
-        let parts: Option<Vec<String>> = trimmed
-            .split('/')
-            .map(|part| {
-                let decoded: Cow<'_, str> = percent_decode_str(part).decode_utf8().ok()?;
-                (!decoded.is_empty()).then(|| decoded.into_owned())
-            })
-            .collect();
+        let decode = |part| {
+            percent_decode_str(part)
+                .decode_utf8()
+                .ok()
+                .filter(|part| !part.is_empty())
+        };
+        let parts: Option<SmallVec<[Cow<'_, str>; 8]>> = trimmed.split('/').map(decode).collect();
         let Some(parts) = parts else {
             return Self::Unknown;
         };
-        let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
+        let parts: SmallVec<[&str; 8]> = parts.iter().map(Cow::as_ref).collect();
         let text = str::to_owned;
         match parts.as_slice() {
             ["version"] => Self::Version,

@@ -39,11 +39,20 @@ fn containers<'a>(spec: &Place<'a>) -> Vec<Place<'a>> {
 /// Containers, one by one and together.
 pub(crate) fn check_containers(pod: &Place<'_>, report: &mut Report) {
     let spec = pod.at("spec");
-    for container in containers(&spec) {
-        check_container(&container, pod, report);
+    let containers = containers(&spec);
+    let is_annotated = pod.at("metadata.annotations").is_there();
+    for container in &containers {
+        if is_annotated {
+            check_annotations(container, pod, report);
+        }
+        check_container(container, report);
     }
-    check_ports(&spec, report);
-    check_port_names(&spec, report);
+    let ports: Vec<_> = containers
+        .iter()
+        .flat_map(|one| one.at("ports").items())
+        .collect();
+    check_ports(&ports, report);
+    check_port_names(&ports, report);
 }
 
 /// Items of lists that should be there only once.
@@ -59,7 +68,7 @@ pub(crate) fn check_repeated(spec: &Place<'_>, report: &mut Report) {
     }
 }
 
-fn check_container(container: &Place<'_>, pod: &Place<'_>, report: &mut Report) {
+fn check_annotations(container: &Place<'_>, pod: &Place<'_>, report: &mut Report) {
     let (annotations, name) = (pod.at("metadata.annotations"), container.at("name").text());
     let security = container.at("securityContext");
     let seccomp = annotations.key(&format!("{SECCOMP_OF_CONTAINERS}{name}"));
@@ -70,6 +79,9 @@ fn check_container(container: &Place<'_>, pod: &Place<'_>, report: &mut Report) 
     if !pod.path.is_empty() {
         check_profile(container, pod, report);
     }
+}
+
+fn check_container(container: &Place<'_>, report: &mut Report) {
     rows::check("Container warnings", container, report);
     let mut known = HashSet::new();
     for variable in container.at("env").items() {
@@ -129,71 +141,61 @@ fn check_profile(container: &Place<'_>, pod: &Place<'_>, report: &mut Report) {
     }
 }
 
-fn check_ports(spec: &Place<'_>, report: &mut Report) {
-    let mut known: HashMap<(i64, &str), Vec<Place<'_>>> = HashMap::new();
-    let mut compared = 0;
-    for container in containers(spec) {
-        for port in container.at("ports").items() {
-            compared += 1;
-            if compared > COMPARED {
-                return;
-            }
-            let number =
-                |port: &Place<'_>, field: &str| port.at(field).number().unwrap_or_default();
-            let (host, protocol) = (number(&port, "hostPort"), port.at("protocol").text());
-            let address = port.at("hostIP").text();
-            if !address.is_empty() && host == 0 {
-                report.warn(format!(
+fn check_ports(ports: &[Place<'_>], report: &mut Report) {
+    let mut known: HashMap<(i64, &str), Vec<&Place<'_>>> = HashMap::new();
+    for port in ports.iter().take(COMPARED) {
+        let number = |port: &Place<'_>, field: &str| port.value[field].as_i64().unwrap_or_default();
+        let (host, protocol) = (number(port, "hostPort"), port.at("protocol").text());
+        let address = port.at("hostIP").text();
+        if !address.is_empty() && host == 0 {
+            report.warn(format!(
                     "{}: hostIP set without hostPort: {{Name:{} HostPort:0 ContainerPort:{} Protocol:{protocol} \
                      HostIP:{address}}}",
                     port.path,
                     port.at("name").text(),
-                    number(&port, "containerPort"),
+                    number(port, "containerPort"),
                 ));
-            }
-            let others = known
-                .entry((number(&port, "containerPort"), protocol))
-                .or_default();
-            for other in others.iter() {
-                let (other_host, other_address) =
-                    (number(other, "hostPort"), other.at("hostIP").text());
-                let words = if address == other_address && host == other_host {
-                    "duplicate"
-                } else if host == 0 || other_host == 0 {
-                    "overlapping"
-                } else if host == other_host && (address.is_empty() != other_address.is_empty()) {
-                    "dangerously ambiguous"
-                } else {
-                    continue;
-                };
-                report.warn(format!(
-                    "{}: {words} port definition with {}",
-                    port.path, other.path
-                ));
-            }
-            others.push(port);
         }
+        let others = known
+            .entry((number(port, "containerPort"), protocol))
+            .or_default();
+        for other in others.iter() {
+            let (other_host, other_address) =
+                (number(other, "hostPort"), other.at("hostIP").text());
+            let words = if address == other_address && host == other_host {
+                "duplicate"
+            } else if host == 0 || other_host == 0 {
+                "overlapping"
+            } else if host == other_host && (address.is_empty() != other_address.is_empty()) {
+                "dangerously ambiguous"
+            } else {
+                continue;
+            };
+            report.warn(format!(
+                "{}: {words} port definition with {}",
+                port.path, other.path
+            ));
+        }
+        others.push(port);
     }
 }
 
-fn check_port_names(spec: &Place<'_>, report: &mut Report) {
-    let mut known: HashMap<&str, String> = HashMap::new();
-    for container in containers(spec) {
-        for port in container.at("ports").items() {
-            let name = port.at("name").text();
-            if name.is_empty() {
-                continue;
-            }
-            match known.get(name) {
+fn check_port_names(ports: &[Place<'_>], report: &mut Report) {
+    let mut known: HashMap<&str, &str> = HashMap::new();
+    for port in ports {
+        let name = port.at("name").text();
+        if name.is_empty() {
+            continue;
+        }
+        match known.get(name) {
                 Some(other) => report.warn(format!(
                     "{}: duplicate port name {name:?} with {other}, services and probes that select ports by name \
                      will use {other}",
                     port.path
                 )),
                 None => {
-                    known.insert(name, port.path);
+                    known.insert(name, &port.path);
                 }
-            }
         }
     }
 }
