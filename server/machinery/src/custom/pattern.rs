@@ -1,14 +1,20 @@
 //! Regular expressions of schemas. They are written for Go, whose syntax differs in small ways from that of the crate
 //! `regex`.
 
+use std::convert::Infallible;
 use std::sync::OnceLock;
 
 use regex::{Regex, RegexBuilder};
+use regex_syntax::ast::{self, Ast, ClassSetItem};
+use regex_syntax::hir::translate::Translator;
 use regex_syntax::hir::{Class, Hir, HirKind};
 
 /// The largest size of all expressions of a definition together. They take some hundred milliseconds and 100 MB then. Only
 /// repeated classes of Unicode come near it.
 pub(crate) const MOST_SIZE: u64 = 1_000_000;
+
+/// The most classes like `\pL` in one expression. Each takes some kilobytes as soon as it is read.
+const MOST_NAMED: usize = 10_000;
 
 /// More than an expression of the largest size takes.
 const MOST_BYTES: usize = 200 << 20;
@@ -53,10 +59,83 @@ impl Pattern {
     }
 }
 
-/// About how many steps an expression has. `None` if it cannot be read.
+/// About how many steps an expression has. `None` if it cannot be read. This is quick even if the expression is not.
 pub(super) fn size(text: &str) -> Option<u64> {
-    let read = regex_syntax::parse(&translated(text)?).ok()?;
-    Some(size_of(&read))
+    let (plain, ignores_case) = with_case(&translated(text)?);
+    let tree = ast::parse::Parser::new().parse(&plain).ok()?;
+    let Ok(Classes { named, width }) = ast::visit(&tree, Classes::default());
+    if named > MOST_NAMED {
+        return Some(u64::MAX);
+    }
+    let size = size_of(&Translator::new().translate(&plain, &tree).ok()?);
+    Some(match ignores_case {
+        // To ignore case, the library looks at each character of each class. That takes milliseconds for a wide one.
+        true => size.saturating_mul(4).saturating_add(width / 32),
+        false => size,
+    })
+}
+
+/// A translated expression with a harmless flag in the place of each `i`, and whether it had one.
+fn with_case(translated: &str) -> (String, bool) {
+    let mut parts = translated.split("(?");
+    let mut plain = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let rest = part.trim_start_matches(['i', 'm', 's', 'U', '-']);
+        plain.extend([
+            "(?",
+            &part[..part.len() - rest.len()].replace('i', "R"),
+            rest,
+        ]);
+    }
+    let ignores_case = plain != translated;
+    (plain, ignores_case)
+}
+
+/// The classes of an expression.
+#[derive(Default)]
+struct Classes {
+    /// How many are like `\pL`.
+    named: usize,
+    /// How many characters all of them may have.
+    width: u64,
+}
+
+impl Classes {
+    const WIDEST: u64 = char::MAX as u64;
+
+    fn add_named(&mut self) {
+        self.named += 1;
+        self.width += Self::WIDEST;
+    }
+}
+
+impl ast::Visitor for Classes {
+    type Output = Self;
+    type Err = Infallible;
+
+    fn finish(self) -> Result<Self, Infallible> {
+        Ok(self)
+    }
+
+    fn visit_pre(&mut self, part: &Ast) -> Result<(), Infallible> {
+        if let Ast::ClassUnicode(_) = part {
+            self.add_named();
+        }
+        Ok(())
+    }
+
+    fn visit_class_set_item_pre(&mut self, item: &ClassSetItem) -> Result<(), Infallible> {
+        match item {
+            ClassSetItem::Unicode(_) => self.add_named(),
+            ClassSetItem::Range(range) => {
+                self.width += u64::from(range.end.c) - u64::from(range.start.c)
+            }
+            ClassSetItem::Bracketed(inner) if inner.negated => self.width += Self::WIDEST,
+            ClassSetItem::Ascii(inner) if inner.negated => self.width += Self::WIDEST,
+            _ => {}
+        }
+        Ok(())
+    }
 }
 
 /// The parser allows only 250 levels, so this ends.

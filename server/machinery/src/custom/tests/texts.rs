@@ -64,3 +64,26 @@ fn patterns_that_cannot_be_read_are_none() {
         assert!(Pattern::read(text).is_none(), "{text}");
     }
 }
+
+#[test]
+fn wide_classes_that_ignore_case_count_as_large() {
+    for class in [
+        r"[\x00-\x{10ffff}]",
+        r"\p{Any}",
+        r"[\PL]",
+        r"[\D]",
+        "[[:^alpha:]]",
+    ] {
+        let many = class.repeat(100);
+        assert!(Pattern::read(&many).is_some(), "{class}");
+        for flags in ["(?i)", "(?si)", "a(?m)(?i-s)"] {
+            assert!(
+                Pattern::read(&format!("{flags}{many}")).is_none(),
+                "{flags}{class}"
+            );
+        }
+    }
+    assert!(Pattern::read(&format!("[{}]", r"\pL".repeat(10_001))).is_none());
+    let usual = Pattern::read(r"^(?i)(?P<id>\p{L}[^a]\D[a-z]{1,63})$").unwrap();
+    assert!(usual.matches("Äb-XyZ") && !usual.matches("ÄA-XyZ"));
+}
