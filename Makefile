@@ -215,14 +215,14 @@ tests-built: setup tools
 	$(BUILD_TESTS)
 
 # Tests that wait for real processes leave much of the machine idle. Those that only compute, and the mutants, run beside them and
-# get what they leave. Real faults, which mostly wait, run beside the first ones. The output of both comes when they have ended.
+# get what they leave. Their output comes when they have ended.
 COMPUTE := cel fuzz log simulation state
 TARGETS := $(sort $(basename $(notdir $(wildcard */tests/*.rs */*/tests/*.rs) $(patsubst %/main.rs,%,$(wildcard */tests/*/main.rs */*/tests/*/main.rs)))))
 test: setup
 	@# Cargo often leaves a processor idle, and so does a download. So other people's programs are fetched and built beside it.
 	@$(MAKE) --no-print-directory tools & \
 	$(MAKE) --no-print-directory lint && $(BUILD_TESTS); built=$$?; wait $$! && exit $$built
-	@$(MAKE) --no-print-directory --jobs=3 --keep-going waiting computing faulting
+	@$(MAKE) --no-print-directory --jobs=2 --keep-going waiting computing
 	@$(MAKE) --no-print-directory alone
 
 computing:
@@ -233,9 +233,7 @@ computing:
 waiting:
 	RUST_TEST_THREADS=$$(($$(nproc) + 1)) $(TESTS) --no-fail-fast --lib --bins $(addprefix --test ,$(filter-out $(COMPUTE),$(TARGETS)))
 	$(TESTS) --doc
-
-faulting:
-	@log=target/faulting.log; $(MAKE) --no-print-directory faults >$$log 2>&1; status=$$?; cat $$log; exit $$status
+	@$(MAKE) --no-print-directory faults
 
 # Tests of a cluster without faults: they need the machine for themselves, and the disk with what others wrote.
 alone:

@@ -262,7 +262,7 @@ fn a_prefix_with_keys_is_refused_and_they_stay() {
             "{said}"
         );
         assert_eq!(server.keys().trim(), "/holdfast-bench/mine");
-        let output = server.run("put", &["--seconds=0.1", "--prefix=/elsewhere/"]);
+        let output = server.run("put", &["--seconds=1", "--prefix=/elsewhere/"]);
         assert!(output.status.success(), "{}", text(&output.stderr));
     }
 }
