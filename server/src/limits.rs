@@ -15,8 +15,9 @@ const OWN: u64 = 64;
 /// The ports that share the files for connections: two for clients, and those for metrics, resource API and peers.
 const PORTS: u64 = 5;
 
-/// Address space that is needed besides the budgeted memory: code, stacks, the allocator's reserves.
-const BESIDE: u64 = 256 << 20;
+/// Address space that is needed besides the budgeted memory: code, stacks, and the allocator's reserves, which are 32 MiB
+/// for each thread.
+const BESIDE: u64 = 1280 << 20;
 
 /// How the open files are shared out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -17,7 +17,7 @@ pub fn length(json: &[u8]) -> Option<usize> {
 
 /// The text of each entry, without its braces. `None` if only a parser can tell.
 pub(super) fn entries(owners: &str) -> Option<impl Iterator<Item = &str>> {
-    static BETWEEN: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("},{\"manager\":\""));
+    static BETWEEN: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("},{"));
     let all = owners.strip_prefix("[{")?.strip_suffix("}]")?;
     let mut from = 0;
     let ends = BETWEEN.find_iter(all.as_bytes()).chain([all.len()]);

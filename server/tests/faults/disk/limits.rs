@@ -78,14 +78,14 @@ async fn with_too_little_memory_a_start_is_refused_and_no_acknowledged_write_is_
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
     assert!(Node::start_with(&data, &FLAGS).terminate().success());
-    // With less than the first, not even the log's thread can start, and the error is plain text.
-    for mebibytes in [100, 200, 300] {
+    // With less than the first, not even the log's thread may start, and the error is plain text.
+    for mebibytes in [300, 700, 1300] {
         let limit = format!("--as={}", mebibytes << 20);
         let error = refused(&["prlimit", &limit], &data);
         let only = format!("only {mebibytes} MiB of address space");
         for words in [
             &only,
-            "needs 320 MiB",
+            "needs 1344 MiB",
             "ulimit -v unlimited",
             "--memory-budget",
         ] {
@@ -94,7 +94,7 @@ async fn with_too_little_memory_a_start_is_refused_and_no_acknowledged_write_is_
     }
     // With a little more, the node runs. If it ends at the limit then, the log has what was acknowledged.
     let mut acknowledged = Vec::new();
-    for mebibytes in [400, 700] {
+    for mebibytes in [1400, 1700] {
         let limit = format!("--as={}", mebibytes << 20);
         let node = Node::start_under(&["prlimit", &limit], &data, &FLAGS);
         let client = connect(&node).await;
