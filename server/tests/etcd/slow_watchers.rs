@@ -2,8 +2,12 @@
 
 use std::time::Duration;
 
-use client::raw::Stream;
-use client::{Client, Keys};
+use proto::etcd::etcdserverpb::watch_client::WatchClient;
+use proto::etcd::etcdserverpb::watch_request::RequestUnion;
+use proto::etcd::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
+use tokio_stream::StreamExt as _;
+use tonic::Streaming;
+use tonic::transport::{Channel, Endpoint};
 
 use crate::node::Node;
 
@@ -23,13 +27,39 @@ fn resident(node: &Node) -> usize {
     kib.parse::<usize>().unwrap() << 10
 }
 
+/// A connection that takes little of what nobody reads. The windows of our own client are so large that all events would
+/// wait in this process, and its pings could time out while the test works through them.
+async fn connect(node: &Node) -> Channel {
+    let endpoint = Endpoint::from_shared(format!("http://{}", node.endpoint)).unwrap();
+    let endpoint = endpoint
+        .initial_stream_window_size(64 << 10)
+        .initial_connection_window_size(16 << 20);
+    endpoint.connect().await.unwrap()
+}
+
+/// Watches the keys from `w/` to `end`.
+async fn watch(channel: &Channel, end: String) -> Streaming<WatchResponse> {
+    let create = WatchRequest {
+        request_union: Some(RequestUnion::CreateRequest(WatchCreateRequest {
+            key: "w/".into(),
+            range_end: end.into(),
+            ..WatchCreateRequest::default()
+        })),
+    };
+    let requests = tokio_stream::once(create).chain(tokio_stream::pending());
+    let answers = WatchClient::new(channel.clone()).watch(requests).await;
+    let mut answers = answers.unwrap().into_inner();
+    assert!(answers.message().await.unwrap().unwrap().created);
+    answers
+}
+
 /// Reads until all puts were seen, each once and in order.
-async fn read_all(watch: &mut Stream) {
+async fn read_all(watch: &mut Streaming<WatchResponse>) {
     let mut next = 0;
     while next < PUTS {
-        let batch = tokio::time::timeout(Duration::from_secs(60), watch.next()).await;
+        let batch = tokio::time::timeout(Duration::from_secs(60), watch.message()).await;
         let batch = batch.unwrap_or_else(|_| panic!("nothing after {next}"));
-        for event in batch.unwrap().events {
+        for event in batch.unwrap().unwrap().events {
             let kv = event.kv.unwrap();
             assert_eq!(&*kv.key, format!("w/{next:04}").as_bytes());
             assert_eq!(kv.value.len(), VALUE);
@@ -43,16 +73,14 @@ async fn read_all(watch: &mut Stream) {
 async fn a_thousand_unread_watchers_use_little_memory_and_lose_no_events() {
     let folder = tempfile::tempdir().unwrap();
     let node = Node::start(&folder.path().join("data"));
-    let connect = async || -> Client { client::raw::connect(node.endpoint.clone()).await.unwrap() };
-    let writer = connect().await;
-    let mut reader = connect().await.stream(Keys::prefix("w/"), 0).await.unwrap();
+    let writer = client::raw::connect(node.endpoint.clone()).await.unwrap();
+    let mut reader = watch(&connect(&node).await, "w0".to_owned()).await;
     let mut silent = Vec::new();
     for connection in 0..CONNECTIONS {
-        let client = connect().await;
+        let channel = connect(&node).await;
         for number in 0..WATCHERS {
             // Each watcher has a range of its own, so no two share the events that wait for them.
-            let keys = Keys::range("w/", format!("w0{connection}/{number}"));
-            silent.push(client.stream(keys, 0).await.unwrap());
+            silent.push(watch(&channel, format!("w0{connection}/{number}")).await);
         }
     }
     let before = resident(&node);
@@ -65,7 +93,6 @@ async fn a_thousand_unread_watchers_use_little_memory_and_lose_no_events() {
     let more = resident(&node).saturating_sub(before);
     eprintln!("{} MiB more while a thousand watchers wait", more >> 20);
     assert!(more < BOUND, "{} MiB more", more >> 20);
-    // Read all at once, because the watchers of a connection share its window.
     let mut reading = tokio::task::JoinSet::new();
     for mut watch in silent {
         reading.spawn(async move { read_all(&mut watch).await });

@@ -244,6 +244,18 @@ impl Node {
 
 impl Drop for Node {
     fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.seen.extend(self.log.try_iter());
+            let last = self.seen[self.seen.len().saturating_sub(10)..].join("\n");
+            let state = match self.child.try_wait() {
+                Ok(Some(status)) => format!("has ended ({status})"),
+                _ => "still runs".to_owned(),
+            };
+            eprintln!(
+                "the node at {} {state}; its log ends:\n{last}",
+                self.endpoint
+            );
+        }
         // The node may have ended already.
         let _ = self.child.kill();
         let _ = self.child.wait();
