@@ -16,8 +16,8 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use machinery::kind::Kind;
-use machinery::owned;
 use machinery::status::Status;
+use machinery::{custom, owned};
 use serde_json::Value;
 
 pub(crate) use self::delete::Deletion;
@@ -227,13 +227,11 @@ impl Api {
                 .await?;
             self.check_write(request, None, Some(&new.value), &mut change)
                 .await?;
-            return self.plan_create(
-                request,
-                new,
-                change,
-                warnings,
-                is_certain && matches!(edit, Edit::Create(_)),
-            );
+            let is_create = matches!(edit, Edit::Create(_));
+            let mut plan =
+                self.plan_create(request, new, change, warnings, is_certain && is_create)?;
+            drop_applied_nulls(kind, edit, &mut plan.object.value)?;
+            return Ok(plan);
         };
         let (old, mut new);
         if let Edit::Delete(deletion) = edit {
@@ -271,6 +269,7 @@ impl Api {
             self.check_write(request, Some(&old.value), Some(&new.value), &mut change)
                 .await?;
             warnings.extend(update::settle(self, request, &old.value, &mut new.value)?);
+            drop_applied_nulls(kind, edit, &mut new.value)?;
         }
         let is_same = new.value == old.value && owned::are_same(&new.owners, &old.owners);
         let outcome = if is_same && !(is_of_client && self.registry.is_outdated(kind, &key)?) {
@@ -350,6 +349,15 @@ impl Api {
             lease,
         }))))
     }
+}
+
+/// Drops the nulls that an apply has left in fields that are not `nullable`. As upstream, validation and the count of
+/// generations see them, and readers do not.
+fn drop_applied_nulls(kind: &Kind, edit: Edit<'_>, object: &mut Value) -> Result<(), Status> {
+    if let (Edit::Apply, Some(known)) = (edit, &kind.custom) {
+        *object = custom::conform(known, object.take())?.value;
+    }
+    Ok(())
 }
 
 /// Whether the answer to a write is the object as it is stored.

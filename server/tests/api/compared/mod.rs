@@ -171,14 +171,19 @@ fn essence(step: &Step, answer: &Answer, mut body: Value) -> Value {
     essence
 }
 
-/// The first place at which two values differ. Null is the same as nothing.
+/// The first place at which two values differ. Null is the same as nothing, except in the objects of `example.com`.
 fn difference(path: &str, theirs: &Value, ours: &Value) -> Option<String> {
+    let version = theirs["apiVersion"].as_str().unwrap_or_default();
     match (theirs, ours) {
         _ if theirs == ours => None,
         (Value::Object(one), Value::Object(other)) if theirs["code"] == ours["code"] => one
             .keys()
             .chain(other.keys())
-            .find_map(|name| difference(&format!("{path}.{name}"), &theirs[name], &ours[name])),
+            .find_map(|name| difference(&format!("{path}.{name}"), &theirs[name], &ours[name]))
+            .or_else(|| {
+                (version.starts_with("example.com/") && theirs["kind"].is_string())
+                    .then(|| format!("{path} has other nulls: {ours}, but should be {theirs}"))
+            }),
         (Value::Array(one), Value::Array(other)) if one.len() == other.len() => (0..one.len())
             .find_map(|index| difference(&format!("{path}[{index}]"), &one[index], &other[index])),
         _ => Some(format!(

@@ -106,6 +106,11 @@ stories:
   - [MERGE, "/api/v1/namespaces/default/configmaps/many?fieldManager=l", {data: {l: l}}]
   - [MERGE, "/api/v1/namespaces/default/configmaps/many?fieldManager=m", {data: {m: m}}]
 
+# An apply leaves null in a field that has no type. Readers do not see it, so the next write does not remove it.
+- - [APPLY, "/apis/example.com/v1/namespaces/default/things/null?fieldManager=a", &null {apiVersion: example.com/v1, kind: Thing, metadata: {name: "null"}, spec: {any: null, maybe: null}}]
+  - [APPLY, "/apis/example.com/v1/namespaces/default/things/null?fieldManager=a", *null]
+  - [PUT, "/apis/example.com/v1/namespaces/default/things/null?fieldManager=b", {apiVersion: example.com/v1, kind: Thing, metadata: {name: "null"}, spec: {size: 1}}]
+
 subjects:
 - plural: configmaps
   object:
