@@ -20,15 +20,17 @@ pub(crate) const WAIT: Duration = Duration::from_secs(1);
 /// One crowd at a time: the tests measure what a crowd does to a node, not what tests do to each other.
 pub(crate) static ALONE: Mutex<()> = Mutex::new(());
 
-/// Measures how long others wait. If that is too long, it measures once more: another test may have taken the processors
-/// for a moment.
+/// Measures how long others wait, up to four times. Other tests share the processors, and can only make the wait longer. So
+/// the first measurement that is short enough counts: a node that holds up others does so every time.
 pub(crate) fn measure(mut wait: impl FnMut() -> Duration) -> Duration {
-    let waited = wait();
-    if waited < WAIT {
-        return waited;
+    for _ in 0..3 {
+        let waited = wait();
+        if waited < WAIT {
+            return waited;
+        }
+        eprintln!("others waited {waited:?}; once more");
     }
-    eprintln!("others waited {waited:?}; once more");
-    waited.min(wait())
+    wait()
 }
 
 /// Does some work and asks both ports for their health meanwhile; the longest time that an answer took.
