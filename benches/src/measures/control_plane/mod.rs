@@ -4,6 +4,7 @@
 pub(crate) mod access;
 mod api;
 pub(crate) mod objects;
+mod pace;
 mod plane;
 
 use std::time::{Duration, Instant};

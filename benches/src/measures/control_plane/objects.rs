@@ -9,6 +9,7 @@ use rustix::process::Signal;
 use serde_json::{Map, Value, json};
 
 use super::api::{self, Call, DEPLOYMENTS};
+use super::pace::{Paced, pace, undisturbed};
 use super::plane::{Plane, Setup};
 use super::{HOLDFAST, SERVERS};
 use crate::args::{Args, Command};
@@ -36,6 +37,10 @@ const UPDATE: &str = "update of a Deployment, us";
 const UNOWNED: &str = "the same without managed fields, us";
 const OWNERS: &str = "managed fields add, %";
 const RULES: &str = "update of a custom object with 20 rules, us";
+const CALM_APPLY: &str = "the apply on undisturbed cores, us";
+const CALM_RULES: &str = "the 20 rules on undisturbed cores, us";
+const CALM: &str = "measurements on undisturbed cores";
+const PACE: &str = "a fixed piece of work, us";
 const INSTALL: &str = "all definitions are installed after, s";
 const MEMORY: &str = "memory with them, MB";
 const DISCOVERY: &str = "first discovery after a change, ms";
@@ -47,6 +52,8 @@ const GOALS: &[Goal] = &[
     (APPLY, "", Limit::AtMost(150.0)),
     (OWNERS, "", Limit::AtMost(15.0)),
     (RULES, "", Limit::AtMost(100.0)),
+    (CALM_APPLY, "", Limit::AtMost(150.0)),
+    (CALM_RULES, "", Limit::AtMost(100.0)),
     (INSTALL, "", Limit::AtMost(60.0)),
     (MEMORY, "", Limit::AtMost(300.0)),
     (DISCOVERY, "", Limit::AtMost(50.0)),
@@ -74,10 +81,17 @@ fn main(args: &Args) -> Result<()> {
             eprintln!("{server}: {row}: {value:.1}");
             found.push(Found::one(row, server, value));
         };
+        let mut paced = Vec::new();
         setup.run(server, |plane| {
             prepare(plane)?;
-            (0..rounds).try_for_each(|_| round(plane, &mut note))
+            (0..rounds).try_for_each(|_| round(plane, &mut note).map(|more| paced.extend(more)))
         })?;
+        undisturbed(&paced).for_each(|one| note(one.row, one.value));
+        note(CALM, undisturbed(&paced).count() as f64);
+        paced
+            .iter()
+            .flat_map(|one| one.paces)
+            .for_each(|pace| note(PACE, pace));
         if server == HOLDFAST && definitions > 0 {
             setup.run_holdfast(|plane, holdfast| {
                 many_definitions(plane, definitions, &mut note)?;
@@ -89,7 +103,8 @@ fn main(args: &Args) -> Result<()> {
     let mut report = Report::new(conditions);
     report.say(format!(
         "{} clients share one connection with TLS, and each changes an object of its own. Times in us are the CPU of the server for one \
-         request; `kube-apiserver` is that and its etcd. A figure is the median of {rounds} rounds. There are {definitions} definitions.",
+         request; `kube-apiserver` is that and its etcd. A figure is the median of {rounds} rounds. There are {definitions} definitions. \
+         Cores count as undisturbed if a fixed piece of work, done before and after, took at most a quarter longer than at its best.",
         api::CLIENTS
     ));
     report.show(Layout::of_figures("request", &SERVERS, GOALS).table(&found));
@@ -112,6 +127,7 @@ fn beside_older(args: &Args, binary: &str, rounds: u32) -> Result<()> {
                     round(plane, &mut |row, value| {
                         found.push(Found::one(row, name, value))
                     })
+                    .map(drop)
                 })
         })
     })?;
@@ -167,7 +183,7 @@ fn prepare(plane: &mut Plane) -> Result<()> {
     Ok(())
 }
 
-fn round(plane: &Plane, note: &mut dyn FnMut(&str, f64)) -> Result<()> {
+fn round(plane: &Plane, note: &mut dyn FnMut(&str, f64)) -> Result<[Paced; 2]> {
     // Each call has another number of replicas, so that it changes its object even if it is the only one of a turn.
     let calls = &Cell::new(1);
     let deployment = |method: Method, kind: &'static str| {
@@ -180,9 +196,15 @@ fn round(plane: &Plane, note: &mut dyn FnMut(&str, f64)) -> Result<()> {
             )
         }
     };
-    let cost = |calls| anyhow::Ok(costs(&[(plane, &plane.api, calls)])?[0]);
+    let cost = |row, calls| {
+        let before = pace();
+        let value = costs(&[(plane, &plane.api, calls)])?[0];
+        let paces = [before, pace()];
+        anyhow::Ok(Paced { row, value, paces })
+    };
     let applied = deployment(Method::PATCH, "applied");
-    note(APPLY, cost(&applied)?);
+    let apply = cost(CALM_APPLY, &applied)?;
+    note(APPLY, apply.value);
     let (owned, unowned) = (
         deployment(Method::PUT, "owned"),
         deployment(Method::PUT, "unowned"),
@@ -200,8 +222,9 @@ fn round(plane: &Plane, note: &mut dyn FnMut(&str, f64)) -> Result<()> {
             &ruled(client, number, version),
         ),
     };
-    note(RULES, cost(&update)?);
-    Ok(())
+    let rules = cost(CALM_RULES, &update)?;
+    note(RULES, rules.value);
+    Ok([apply, rules])
 }
 
 fn many_definitions(plane: &mut Plane, count: u32, note: &mut dyn FnMut(&str, f64)) -> Result<()> {
