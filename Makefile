@@ -2,7 +2,7 @@
 #   make run    install what is missing, build, start a node, print what to type next; a cluster: make run NODES=3
 #   make test   install what is missing, run every test
 # More:
-#   make dist           a binary to copy to servers
+#   make dist           a binary to copy to servers; sooner, but slower: make dist TRAIN=0
 #   make control-plane  the real kube-apiserver, controller manager and scheduler on three members
 #   make bench          side by side with etcd; also bench-api, bench-tls, bench-rights, bench-kubernetes, bench-control-plane,
 #                       bench-objects, bench-access, bench-harness, failover, catchup, fanout, scale
@@ -177,15 +177,42 @@ endif
 control-plane: build kubernetes kubectl etcd
 	@jepsen/kubernetes/control-plane.sh
 
+# The fastest server is built twice. The first one counts which branches real work takes, and the compiler arranges the
+# second one by these counts. They are kept: after a large change, `make train` renews them. Without all this: TRAIN=0
+TRAINING := target/training
+COUNTS := $(CURDIR)/$(TRAINING)/holdfast.profdata
+HOST = $(shell rustc --print host-tuple)
+# With --target, the flags do not reach build scripts. Counts of values cannot be kept by a server that is killed.
+FASTEST = cargo build --profile dist --locked --target $(HOST) -p holdfast-server
+COUNTING := -Cprofile-generate -Cllvm-args=-runtime-counter-relocation -Cllvm-args=-disable-vp
+TRAINED := $(if $(filter 0,$(TRAIN)),,-Cprofile-use=$(COUNTS) -Cllvm-args=-disable-vp)
+
+train: bench-tool etcd kubernetes kwok
+	@echo "building a server that counts, and training it (about 20 minutes; TRAIN=0 leaves this out)"
+	RUSTFLAGS="$(COUNTING)" $(FASTEST) --target-dir $(TRAINING)
+	benches/train.sh $(TRAINING)/$(HOST)/dist/holdfast $(COUNTS)
+
+# Another compiler or other dependencies give all functions other names.
+counts:
+	@[ -z "$(TRAINED)" ] || [ $(COUNTS) -nt Cargo.lock -a $(COUNTS) -nt "$$(rustc --print sysroot)/bin/rustc" ] || $(MAKE) --no-print-directory train
+
+bench-tool: setup
+	cargo build --profile dist --locked -p holdfast-benches
+
+# The server that benchmarks measure.
+measured: bench-tool counts
+	RUSTFLAGS="$(TRAINED)" $(FASTEST) --target-dir $(TRAINING)
+	@ln -f $(TRAINING)/$(HOST)/dist/holdfast target/dist/holdfast
+
 # One file to copy to servers: RocksDB and the C++ library are in it. It has a target folder of its own, so that other
 # builds stay as they are. At the first time RocksDB is compiled, which usually takes 6 minutes on two cores.
 DIST := target/standalone
-dist: packages
+dist: packages counts
 	@# The linker takes the first `stdc++` that it finds. In this folder there is only the static one.
 	@rocksdb=$$(store/rocksdb-compile.sh) && lib="$(CURDIR)/$(DIST)/$${rocksdb##*/}" && mkdir -p "$$lib" && \
 	ln -sf "$$rocksdb/librocksdb.a" "$$($${CXX:-g++} -print-file-name=libstdc++.a)" "$$lib/" && \
-	ROCKSDB_STATIC=1 ROCKSDB_LIB_DIR="$$lib" cargo build --profile dist --locked --target-dir $(DIST) -p holdfast-server
-	@file=$(DIST)/dist/holdfast; \
+	ROCKSDB_STATIC=1 ROCKSDB_LIB_DIR="$$lib" RUSTFLAGS="$(TRAINED)" $(FASTEST) --target-dir $(DIST)
+	@file=$(DIST)/dist/holdfast; ln -f $(DIST)/$(HOST)/dist/holdfast $$file; \
 	glibc=$$(objdump -T $$file | grep -o 'GLIBC_[0-9][0-9.]*' | sort -V | tail -1); \
 	echo "$$file ($$(du -h --apparent-size $$file | cut -f1)) runs on Linux ($$(uname -m)) with glibc $${glibc#GLIBC_} or newer."; \
 	echo "There it needs $$(readelf -d $$file | sed -n 's/.*NEEDED.*\[\(.*\)\]/\1/p' | xargs)"; \
@@ -271,73 +298,61 @@ compare-api: tests-built kubernetes
 # Compares one node with one etcd. With clusters of three members: make bench NODES=3. With TLS: make bench TLS=1
 bench: NODES ?= 1
 bench: BENCH = target/bench$(if $(filter-out 1,$(NODES)),-$(NODES))$(if $(TLS),-over-tls)
-bench: setup etcd
-	cargo build --profile dist --locked -p holdfast-server -p holdfast-benches
+bench: measured etcd
 	target/dist/holdfast-bench compare --nodes $(NODES) $(if $(TLS),--tls) --rounds $(ROUNDS) --json $(BENCH).json --markdown $(BENCH).md
 
 # Compares the resource API with the etcd port of the same node. Only one work: make bench-api WORKS=get
 WORKS ?= create,get,list,update,watch,idle
-bench-api: setup
-	cargo build --profile dist --locked -p holdfast-server -p holdfast-benches
+bench-api: measured
 	target/dist/holdfast-bench compare --api --works $(WORKS) --rounds $(ROUNDS) --json target/bench-api.json --markdown target/bench-api.md
 
 # What server-side apply, managed fields, rules in CEL and a thousand definitions cost.
-bench-objects: setup etcd kubernetes
-	cargo build --profile dist --locked -p holdfast-server -p holdfast-benches
+bench-objects: measured etcd kubernetes
 	target/dist/holdfast-bench objects $(FLAGS) --json target/objects.json --markdown target/objects.md
 
 # What roles and tokens add to a request, and what one user's flood does to another.
-bench-access: setup etcd kubernetes
-	cargo build --profile dist --locked -p holdfast-server -p holdfast-benches
+bench-access: measured etcd kubernetes
 	target/dist/holdfast-bench access $(FLAGS) --json target/access.json --markdown target/access.md
 
 # What TLS adds to the CPU of an operation, and what many handshakes do to others, beside etcd: half an hour.
-bench-tls: setup etcd
-	cargo build --profile dist --locked -p holdfast-server -p holdfast-benches
+bench-tls: measured etcd
 	target/dist/holdfast-bench tls --rounds $(ROUNDS) --json target/bench-tls.json --markdown target/bench-tls.md
 
 # What the rights of a user add to the CPU of an operation, beside etcd: eight minutes.
-bench-rights: setup etcd
-	cargo build --profile dist --locked -p holdfast-server -p holdfast-benches
+bench-rights: measured etcd
 	target/dist/holdfast-bench rights --rounds $(ROUNDS) --json target/bench-rights.json --markdown target/bench-rights.md
 
 # Measures a cluster of three that loses its leader, and one without clients. Longer: make failover TRIES=50
 TRIES ?= 10
-failover: setup etcd
-	cargo build --profile dist --locked -p holdfast-server -p holdfast-benches
+failover: measured etcd
 	target/dist/holdfast-bench failover --tries $(TRIES) --json target/failover.json --markdown target/failover.md
 
 # A new member joins a cluster of three that has 1 GiB, under load. Less: make catchup MIB=256
 MIB ?= 1024
-catchup: setup etcd
-	cargo build --profile dist --locked -p holdfast-server -p holdfast-benches
+catchup: measured etcd
 	target/dist/holdfast-bench catchup --mib $(MIB) --json target/catchup.json --markdown target/catchup.md
 
 # Deliveries and their latency over the number of watchers; draws target/fanout-*.svg. Your own cluster: see the README.
 WATCHERS ?= 10,100,1000,10000
 fanout: NODES ?= 1
-fanout: setup etcd
-	cargo build --profile dist --locked -p holdfast-server -p holdfast-benches
+fanout: measured etcd
 	target/dist/holdfast-bench fanout --servers holdfast,etcd --members $(NODES) --watchers $(WATCHERS) --plots target --json target/fanout.json --markdown target/fanout.md --html target/fanout.html
 
 # The load of Kubernetes clusters on their store: the size that a cluster of three can serve, beside etcd.
 bench-kubernetes: SIZE ?= 50000
 bench-kubernetes: NODES ?= 3
-bench-kubernetes: setup etcd
-	cargo build --profile dist --locked -p holdfast-server -p holdfast-benches
+bench-kubernetes: measured etcd
 	target/dist/holdfast-bench kubernetes --servers holdfast,etcd --members $(NODES) --nodes $(SIZE) --plots target --json target/kubernetes.json --markdown target/kubernetes.md --html target/kubernetes.html
 
 # What a server costs on which the real controllers and scheduler start 3,000 pods on 500 machines that run nothing, beside
 # kube-apiserver with etcd. 10,000 pods on 1,000 machines: make bench-control-plane SIZE=large. A small try: FLAGS="--pods 300 --nodes 50"
 bench-control-plane: SIZE ?= usual
-bench-control-plane: setup etcd kubernetes kwok
-	cargo build --profile dist --locked -p holdfast-server -p holdfast-benches
+bench-control-plane: measured etcd kubernetes kwok
 	target/dist/holdfast-bench control-plane --size $(SIZE) --rounds $(ROUNDS) $(FLAGS) --json target/control-plane.json --markdown target/control-plane.md
 
 # What the load generator costs itself, beside etcd's own `benchmark`, which is built from the Go module proxy.
 BENCHMARK := $(TOOLS)/bin/benchmark
-bench-harness: setup etcd $(BENCHMARK)
-	cargo build --profile dist --locked -p holdfast-benches
+bench-harness: bench-tool etcd $(BENCHMARK)
 	target/dist/holdfast-bench harness --json target/harness.json --markdown target/harness.md
 
 $(BENCHMARK): benches/etcd-benchmark/go.mod benches/etcd-benchmark/go.sum
@@ -347,8 +362,7 @@ $(BENCHMARK): benches/etcd-benchmark/go.mod benches/etcd-benchmark/go.sum
 	CGO_ENABLED=0 go build -mod=readonly -trimpath -ldflags "-s -w" -o "$@.part" go.etcd.io/etcd/v3/tools/benchmark && mv "$@.part" "$@"
 
 # Measures how size and time grow: two hours, of which one is the steady run. See docs/benchmarks-history.md.
-scale: setup
-	cargo build --profile dist --locked -p holdfast-server -p holdfast-benches
+scale: measured
 	target/dist/holdfast-bench scale --parts count,hash,stream,compaction,churn,steady --json target/scale.json --plots target
 	target/dist/holdfast-bench scale --parts big --budget 1GiB --json target/scale-big.json
 

@@ -3,12 +3,11 @@
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 
+// It replaces `malloc`, for Rust and for RocksDB. As Rust's global allocator it would take its slower path, for aligned blocks.
+use mimalloc as _;
 use server::commands::{dev, dump, recover, snapshot, status};
 use server::config::{self, Invocation};
 use server::{resource, start};
-
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// The exit code for a command line that is not understood, as in etcd.
 const USAGE: u8 = 2;
