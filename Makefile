@@ -241,26 +241,30 @@ tools: etcd other-client kubectl browser operators network
 tests-built: setup tools
 	$(BUILD_TESTS)
 
-# Tests that wait for real processes leave much of the machine idle. Those that only compute, and the mutants, run beside them and
-# get what they leave. Their output comes when they have ended.
+# Tests that wait for real processes leave much of the machine idle, and so do real faults. They run side by side. Tests that
+# only compute, the mutants and the lints get what is left. The output of a row in the background comes when it has ended.
 COMPUTE := cel fuzz log simulation state
 TARGETS := $(sort $(basename $(notdir $(wildcard */tests/*.rs */*/tests/*.rs) $(patsubst %/main.rs,%,$(wildcard */tests/*/main.rs */*/tests/*/main.rs)))))
 test: setup
+	cargo fmt --all --check
 	@# Cargo often leaves a processor idle, and so does a download. So other people's programs are fetched and built beside it.
 	@$(MAKE) --no-print-directory tools & \
-	$(MAKE) --no-print-directory lint && $(BUILD_TESTS); built=$$?; wait $$! && exit $$built
-	@$(MAKE) --no-print-directory --jobs=2 --keep-going waiting computing
+	$(BUILD_TESTS); built=$$?; wait $$! && exit $$built
+	@$(MAKE) --no-print-directory --jobs=3 --keep-going waiting faults-in-background computing-in-background
 	@$(MAKE) --no-print-directory alone
 
+%-in-background:
+	@$(MAKE) --no-print-directory $* >target/$*.log 2>&1; status=$$?; cat target/$*.log; exit $$status
+
+# The lints come last: they lock the target folder, and the other rows could not start.
 computing:
-	@log=target/computing.log; \
-	{ chrt --idle 0 $(TESTS) --no-fail-fast $(COMPUTE:%=--test %) && chrt --idle 0 $(MAKE) --no-print-directory mutants; } >$$log 2>&1; \
-	status=$$?; cat $$log; exit $$status
+	chrt --idle 0 $(TESTS) --no-fail-fast $(COMPUTE:%=--test %)
+	chrt --idle 0 $(MAKE) --no-print-directory mutants
+	chrt --idle 0 $(MAKE) --no-print-directory lint
 
 waiting:
 	RUST_TEST_THREADS=$$(($$(nproc) + 1)) $(TESTS) --no-fail-fast --lib --bins $(addprefix --test ,$(filter-out $(COMPUTE),$(TARGETS)))
 	$(TESTS) --doc
-	@$(MAKE) --no-print-directory faults
 
 # Tests of a cluster without faults: they need the machine for themselves, and the disk with what others wrote.
 alone:

@@ -83,27 +83,28 @@ impl Network {
     fn build(&self) -> anyhow::Result<()> {
         let hub = self.hub();
         run(&format!("ip netns add {hub}"))?;
-        run(&format!("ip -n {hub} link add br0 type bridge"))?;
-        run(&format!("ip -n {hub} link set br0 up"))?;
+        run(&inside(&hub, "ip link add br0 type bridge"))?;
+        run(&inside(&hub, "ip link set br0 up"))?;
         for node in 0..self.nodes {
             let (name, port) = (self.namespace(node), port(node));
             run(&format!("ip netns add {name}"))?;
             run(&format!(
                 "ip link add {port} netns {hub} type veth peer name eth0 netns {name}"
             ))?;
-            run(&format!("ip -n {hub} link set {port} master br0 up"))?;
-            run(&format!(
-                "ip -n {name} addr add {}/24 dev eth0",
-                self.address(node)
+            run(&inside(&hub, &format!("ip link set {port} master br0 up")))?;
+            let address = self.address(node);
+            run(&inside(
+                &name,
+                &format!("ip addr add {address}/24 dev eth0"),
             ))?;
-            run(&format!("ip -n {name} link set eth0 up"))?;
-            run(&format!("ip -n {name} link set lo up"))?;
+            run(&inside(&name, "ip link set eth0 up"))?;
+            run(&inside(&name, "ip link set lo up"))?;
         }
         let (ours, number) = (self.harness_link(), self.number);
         run(&format!(
             "ip link add pc netns {hub} type veth peer name {ours}"
         ))?;
-        run(&format!("ip -n {hub} link set pc master br0 up"))?;
+        run(&inside(&hub, "ip link set pc master br0 up"))?;
         run(&format!("ip addr add 10.213.{number}.1/24 dev {ours}"))?;
         run(&format!("ip link set {ours} up"))?;
         self.cut(&[])
@@ -147,16 +148,12 @@ impl Network {
             )?;
         }
         rules.push_str("  }\n}\n");
-        run_with_input(&format!("ip netns exec {} nft -f -", self.hub()), &rules).map(drop)
+        run_with_input(&inside(&self.hub(), "nft -f -"), &rules).map(drop)
     }
 
     /// How many packets each cut in force has dropped.
     pub(crate) fn dropped(&self, cuts: &[Cut]) -> anyhow::Result<Vec<Dropped>> {
-        let line = format!(
-            "ip netns exec {} nft list chain bridge jepsen cuts",
-            self.hub()
-        );
-        let rules = run(&line)?;
+        let rules = run(&inside(&self.hub(), "nft list chain bridge jepsen cuts"))?;
         let counts = rules.lines().filter_map(|line| {
             let (_, rest) = line.split_once("counter packets ")?;
             rest.split_whitespace().next()?.parse().ok()
@@ -168,7 +165,7 @@ impl Network {
     /// Slows down what a member sends: with a delay if the kernel supports that, else with a narrow link, before which
     /// packets wait. Returns which.
     pub(crate) fn slow_down(&self, node: usize) -> anyhow::Result<&'static str> {
-        let add = format!("tc -n {} qdisc add dev eth0 root", self.namespace(node));
+        let add = inside(&self.namespace(node), "tc qdisc add dev eth0 root");
         if run(&format!("{add} netem delay 60ms 30ms limit 5000")).is_ok() {
             return Ok("60 ms later, give or take 30");
         }
@@ -179,8 +176,8 @@ impl Network {
     /// Ends [`slow_down`](Network::slow_down), and tells how many packets had to wait.
     pub(crate) fn speed_up(&self, node: usize) -> anyhow::Result<u64> {
         let name = self.namespace(node);
-        let said = run(&format!("tc -n {name} -s qdisc show dev eth0"))?;
-        run(&format!("tc -n {name} qdisc del dev eth0 root"))?;
+        let said = run(&inside(&name, "tc -s qdisc show dev eth0"))?;
+        run(&inside(&name, "tc qdisc del dev eth0 root"))?;
         // netem delays every packet, so the packets sent count; tbf counts the packets that it held back.
         let counter = if said.contains("netem") {
             " bytes "
@@ -221,6 +218,14 @@ impl Drop for Network {
     fn drop(&mut self) {
         self.remove();
     }
+}
+
+/// The command line that runs `line` in a namespace.
+///
+/// `ip netns exec` and `ip -n` would also copy all mounts. A copy can keep the dead disk of a test of power cuts alive, and
+/// then that test never ends.
+fn inside(namespace: &str, line: &str) -> String {
+    format!("nsenter --net=/run/netns/{namespace} {line}")
 }
 
 fn port(node: usize) -> String {
