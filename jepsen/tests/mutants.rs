@@ -119,6 +119,7 @@ fn first_seed(mutant: Mutant) -> u32 {
         Mutant::FlushAhead => 51,
         Mutant::QuorumLossUnnoticed => 19,
         Mutant::PurgeBeforeFlush => 11,
+        Mutant::AckBeforeSync => 6,
         Mutant::LeftUnsynced | Mutant::UnknownSaidRefused => 5,
         Mutant::BatchSentAgain => 4,
         Mutant::LeaderRestored => 3,

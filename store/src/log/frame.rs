@@ -307,9 +307,11 @@ pub(super) fn written_end(bytes: &[u8]) -> usize {
 }
 
 fn is_zero(bytes: &[u8]) -> bool {
+    // The C library compares quickly in any build. A loop of our own is quick only in a fully optimised one.
+    static ZEROS: [u8; 4096] = [0; 4096];
     bytes
-        .chunks(4096)
-        .all(|chunk| chunk.iter().fold(0, |seen, byte| seen | byte) == 0)
+        .chunks(ZEROS.len())
+        .all(|chunk| chunk == &ZEROS[..chunk.len()])
 }
 
 pub(super) fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
