@@ -142,15 +142,20 @@ pub(super) type Calls<'a> = &'a dyn Fn(usize, u32, &str) -> Call;
 
 /// Server CPU for one call of each sort, in microseconds. Each sort runs for half a second. They take several turns, because
 /// the speed of a shared machine changes within a second by more than they differ.
+///
+/// Every other turn has the reverse order. Each flood has a new connection, and the server gives connections to its threads in
+/// turn. In a fixed order, a sort would always meet the same thread, and always follow the same other sort.
 pub(super) fn costs(sorts: &[(&Plane, &api::Api, Calls<'_>)]) -> Result<Vec<f64>> {
-    let turns = if sorts.len() > 1 { 5 } else { 1 };
+    let turns = if sorts.len() > 1 { 6 } else { 1 };
     let mut sums = vec![(0.0, 0); sorts.len()];
+    let mut order: Vec<_> = sorts.iter().zip(&mut sums).collect();
     for _ in 0..turns {
-        for ((plane, api, calls), (seconds, count)) in sorts.iter().zip(&mut sums) {
+        for ((plane, api, calls), (seconds, count)) in &mut order {
             let before = plane.server_cpu_seconds()?;
             *count += api.flood(Duration::from_millis(500) / turns, calls)?;
             *seconds += plane.server_cpu_seconds()? - before;
         }
+        order.reverse();
     }
     Ok(sums
         .iter()
