@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use serde_json::{Map, Value};
-
+use crate::json::{Map, Text, Value};
 use crate::quantity::Quantity;
 
 /// Amounts by the names of resources.
@@ -12,7 +11,8 @@ pub(crate) type Amounts = BTreeMap<String, Quantity>;
 /// Reads a list of resources; what is no amount is left out.
 pub(crate) fn read(list: &Value) -> Amounts {
     let entries = list.as_object().into_iter().flatten();
-    let amount = |(name, value): (&String, &Value)| Some((name.clone(), Quantity::of(value).ok()?));
+    let amount =
+        |(name, value): (&Text, &Value)| Some((name.to_string(), Quantity::of(value).ok()?));
     entries.filter_map(amount).collect()
 }
 
@@ -20,7 +20,7 @@ pub(crate) fn read(list: &Value) -> Amounts {
 pub(crate) fn write(list: &Amounts) -> Value {
     let entries = list.iter();
     entries
-        .map(|(name, amount)| (name.clone(), Value::String(amount.to_string())))
+        .map(|(name, amount)| (name, amount.to_string()))
         .collect()
 }
 

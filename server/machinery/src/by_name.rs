@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use crate::json::{self, Text};
+
 /// Values in the order of their names. A search compares numbers, and mostly only one name.
 #[derive(Clone, Debug)]
 pub struct ByName<T> {
     /// The first eight bytes of each name.
     heads: Vec<u64>,
-    entries: Vec<(Box<str>, T)>,
+    entries: Vec<(Text, T)>,
 }
 
 /// A number that has the order of names, as far as eight bytes tell it.
@@ -33,11 +35,16 @@ impl<T> ByName<T> {
             [one, next, ..] if *one == head && *next == head => {
                 rest.partition_point(|one| *one == head)
             }
-            [one, ..] if *one == head => 1,
+            [one, ..] if *one == head => {
+                let (own, value) = &self.entries[first];
+                return json::are_equal(own, name).then_some((own, value));
+            }
             _ => return None,
         };
         let alike = &self.entries[first..first + count];
-        let (name, value) = &alike[alike.binary_search_by(|(one, _)| (**one).cmp(name)).ok()?];
+        let (name, value) = &alike[alike
+            .binary_search_by(|(one, _)| one.as_str().cmp(name))
+            .ok()?];
         Some((name, value))
     }
 
@@ -62,7 +69,7 @@ impl<T> ByName<T> {
     }
 
     /// Changes it, and builds it anew.
-    pub(crate) fn change(&mut self, change: impl FnOnce(&mut BTreeMap<Box<str>, T>)) {
+    pub(crate) fn change(&mut self, change: impl FnOnce(&mut BTreeMap<Text, T>)) {
         let mut map = std::mem::take(&mut self.entries).into_iter().collect();
         change(&mut map);
         *self = map.into_iter().collect();
@@ -76,8 +83,8 @@ impl<T> Default for ByName<T> {
 }
 
 /// Each name must come only once.
-impl<T> FromIterator<(Box<str>, T)> for ByName<T> {
-    fn from_iter<I: IntoIterator<Item = (Box<str>, T)>>(entries: I) -> Self {
+impl<T> FromIterator<(Text, T)> for ByName<T> {
+    fn from_iter<I: IntoIterator<Item = (Text, T)>>(entries: I) -> Self {
         let mut entries: Vec<_> = entries.into_iter().collect();
         entries.sort_by(|one, other| one.0.cmp(&other.0));
         entries.shrink_to_fit();

@@ -4,9 +4,9 @@ use std::collections::HashMap;
 
 use base64::Engine as _;
 use serde::Serialize;
-use serde_json::{Value, json};
 use sha2::Digest as _;
 
+use crate::json::{Value, json};
 use crate::kind::{Kind, Kinds, Subresource};
 
 /// `APIGroupDiscoveryList` of the core (for `/api`) or of all other groups (for `/apis`). It may list thousands of kinds, so it

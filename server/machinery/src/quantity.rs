@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
 
-use serde_json::Value;
+use crate::json::Value;
 
 /// Nanos in a unit.
 const UNIT: u128 = 1_000_000_000;
@@ -441,7 +441,7 @@ fn rewrite(value: &mut Value, change: impl FnOnce(Quantity) -> Quantity) {
     };
     let text = change(quantity).to_string();
     if value.as_str() != Some(text.as_str()) {
-        *value = Value::String(text);
+        *value = text.into();
     }
 }
 

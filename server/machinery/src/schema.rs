@@ -5,10 +5,9 @@ use std::collections::HashMap;
 use std::io::Read as _;
 use std::sync::LazyLock;
 
-use serde_json::Value;
-
 use crate::by_name::ByName;
 use crate::custom::Rules;
+use crate::json::Value;
 
 /// The definitions as OpenAPI v3 schemas, compressed; `import schemas` makes the file.
 pub static DEFINITIONS: &[u8] = include_bytes!("../data/definitions.json.gz");
@@ -132,7 +131,7 @@ impl Schemas {
     }
 
     /// Reads definitions by their names, as OpenAPI v3 schemas.
-    pub fn read(documents: &serde_json::Map<String, Value>) -> Self {
+    pub fn read(documents: &crate::json::Map) -> Self {
         let names: HashMap<Box<str>, Definition> = documents
             .keys()
             .enumerate()
@@ -238,7 +237,7 @@ impl Schemas {
 /// # Panics
 ///
 /// If the file in the binary is damaged.
-pub fn documents() -> serde_json::Map<String, Value> {
+pub fn documents() -> crate::json::Map {
     let mut text = Vec::new();
     flate2::read::GzDecoder::new(DEFINITIONS)
         .read_to_end(&mut text)

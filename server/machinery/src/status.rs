@@ -1,6 +1,6 @@
 //! Errors as clients of Kubernetes know them: the `Status` object, and the reasons that it may give.
 
-use serde_json::{Value, json};
+use crate::json::{Value, json};
 
 /// Why a request failed; each has its HTTP code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

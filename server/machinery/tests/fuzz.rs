@@ -15,13 +15,13 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use machinery::decode::{Media, conform, decode};
 use machinery::encode::protobuf::{Typed, Writer};
+use machinery::json::{Value, json};
 use machinery::patch::{self, PatchType};
 use machinery::schema::Schemas;
 use machinery::table::{self, Include};
 use machinery::{convert, defaults, validate};
 use manifests::Manifest;
 use mutate::{FORMATS, Format, Random, mutated};
-use serde_json::{Value, json};
 
 /// Bodies a run, if BODIES does not say another number.
 const BODIES: usize = 200_000;
@@ -155,7 +155,8 @@ fn patches(random: &mut Random, manifest: &Manifest) -> bool {
         _ => patch.value,
     };
     let definition = manifest.kind.schema;
-    let patched = patch::apply(patch_type, &manifest.object, &value, schemas, definition);
+    let mut old = Value::of(&manifest.object);
+    let patched = patch::apply(patch_type, &old, &value, schemas, definition);
     let Ok(patched) = patched else {
         return false;
     };
@@ -166,7 +167,6 @@ fn patches(random: &mut Random, manifest: &Manifest) -> bool {
         return false;
     }
     let mut object = conforming.value;
-    let mut old = manifest.object.clone();
     prepare(manifest, &mut old);
     prepare(manifest, &mut object);
     defaults::fill(manifest.kind, &mut object);

@@ -3,8 +3,8 @@
 use std::fs;
 use std::time::Duration;
 
+use machinery::json::{Value, json};
 use ring::hmac;
-use serde_json::{Value, json};
 
 use crate::config::duration;
 use crate::jwt::{self, Method, PrivateKey, PublicKey, Token};

@@ -1,9 +1,10 @@
 //! Metadata of objects: what the server writes into it.
 
 use machinery::defaults::objects_in;
+use machinery::json::{Map, Text, Value, json};
 use machinery::kind::Kind;
 use machinery::status::{About, FieldError, Status};
-use serde_json::{Map, Value, json};
+pub(crate) use machinery::time::timestamp;
 
 /// Letters of generated names: no vowels, so that no words come out.
 const LETTERS: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";
@@ -15,7 +16,7 @@ const GENERATED: usize = 5;
 const GENERATED_BASE: usize = 58;
 
 /// The metadata of an object, made if there is none.
-pub(crate) fn of(object: &mut Value) -> &mut Map<String, Value> {
+pub(crate) fn of(object: &mut Value) -> &mut Map {
     if !object.is_object() {
         *object = json!({});
     }
@@ -36,7 +37,7 @@ pub(crate) fn text<'a>(object: &'a Value, name: &str) -> &'a str {
 pub(crate) fn items_mut<'a>(
     object: &'a mut Value,
     name: &str,
-) -> impl Iterator<Item = &'a mut Map<String, Value>> {
+) -> impl Iterator<Item = &'a mut Map> {
     let fields = object.as_object_mut().into_iter();
     fields.flat_map(move |fields| objects_in(fields, name))
 }
@@ -115,31 +116,9 @@ pub(crate) fn generate_name(base: &str) -> String {
 }
 
 /// The time of a change, from the store's milliseconds since 1970. `None` if the store does not know it (0).
-pub(crate) fn time_of_change(time_ms: u64) -> Option<String> {
+pub(crate) fn time_of_change(time_ms: u64) -> Option<Text> {
     let seconds = i64::try_from(time_ms / 1000).ok()?;
     (seconds > 0).then(|| timestamp(seconds))
-}
-
-/// Seconds since 1970 as RFC 3339.
-pub(crate) fn timestamp(seconds: i64) -> String {
-    let (days, rest) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
-    // Days since 1 March of the year 0, in eras of 400 years.
-    let days = days + 719_468;
-    let era = days.div_euclid(146_097);
-    let day_of_era = days.rem_euclid(146_097);
-    let year_of_era =
-        (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = if month_from_march < 10 {
-        month_from_march + 3
-    } else {
-        month_from_march - 9
-    };
-    let year = year_of_era + era * 400 + i64::from(month <= 2);
-    let (hour, minute, second) = (rest / 3_600, rest / 60 % 60, rest % 60);
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z")
 }
 
 #[cfg(test)]

@@ -17,10 +17,10 @@ use http::{Request, StatusCode, Uri};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
+use machinery::json::{Value, json};
 use machinery::kind::{Kind, Kinds};
 use parking_lot::Mutex;
 use serde::Serialize;
-use serde_json::{Value, json};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 
@@ -365,7 +365,7 @@ fn address_of(service: &Value, name: &str, port: u16) -> Result<Address, String>
         return Err("cannot route to service with ClusterIP \"None\"".to_owned());
     }
     let mut ports = spec["ports"].as_array().into_iter().flatten();
-    if !ports.any(|one| one["port"] == port) {
+    if !ports.any(|one| one["port"] == i64::from(port)) {
         return Err(format!("no service port {port} found for service {name:?}"));
     }
     Ok((text("clusterIP").to_owned(), port))

@@ -30,7 +30,7 @@ impl Manifest {
                 let yaml = yaml.replace("NAMESPACE", namespace);
                 // Numbers that begin with 0 are octal: only the server's own decoder reads them so.
                 let object = decode(Media::Yaml, yaml.as_bytes(), Schemas::builtin(), None);
-                let object = object.unwrap().value;
+                let object = serde_json::to_value(object.unwrap().value).unwrap();
                 let (group, version) = Self::group_version(&object);
                 let kind = object["kind"].as_str().unwrap();
                 let kind = Kinds::builtin().named(group, version, kind);

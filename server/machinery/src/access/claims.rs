@@ -9,10 +9,10 @@
 use std::sync::Arc;
 
 use serde::Deserialize;
-use serde_json::{Value, json};
 
 use super::{CREDENTIAL, User};
 use crate::cel::{Budget, Declared, Program, Refusal, Variable};
+use crate::json::{Value, json};
 
 /// The whole file.
 #[derive(Debug, Default, Deserialize)]
@@ -363,7 +363,7 @@ userValidationRules: [{expression: "user.groups.all(group, !group.startsWith('sy
         .unwrap();
         let claims = json!({ "sub": "s", "hd": "x", "exp": 70, "nbf": 10, "roles": "a,b", "more": { "teams": ["c"] } });
         let user = json!({ "username": "s:outside", "uid": "s", "groups": ["a", "b", "c"], "extra": { "example.com/tenant": ["x"] } });
-        assert_eq!(json!(mapper.user(&claims).unwrap()), user);
+        assert_eq!(Value::of(&mapper.user(&claims).unwrap()), user);
         for (claim, value, why) in [
             ("hd", json!("y"), "required claim"),
             ("exp", json!(71), "too long"),

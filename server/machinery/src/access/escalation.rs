@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
-
 use super::rbac::{Rule, has};
 use super::{User, path_fits, resource_fits};
+use crate::json::Value;
 
 /// The most words that one comparison looks at. A short rule can stand for billions of single rights.
 const STEPS: usize = 5_000_000;

@@ -16,8 +16,8 @@ pub mod roles;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
+use crate::json::Value;
 use crate::status::{About, Status};
 
 /// The group that may do everything.

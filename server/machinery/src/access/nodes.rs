@@ -2,10 +2,9 @@
 
 use std::sync::LazyLock;
 
-use serde_json::Value;
-
 use super::rbac::Rule;
 use super::{Action, roles, text_at, values_at};
+use crate::json::Value;
 use crate::selector::fields;
 
 /// The annotation of a pod that only mirrors a file on its node.

@@ -6,9 +6,9 @@ use std::iter;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::{Action, User, account_name, path_fits, resource_fits, text_at};
+use crate::json::Value;
 
 /// The API group of roles and bindings.
 pub const GROUP: &str = "rbac.authorization.k8s.io";
@@ -323,9 +323,8 @@ impl Rights {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
+    use crate::json::json;
 
     fn put(rights: &mut Rights, key: &str, object: &Value) {
         rights.put(

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
-
 use super::nodes::{MIRROR, named_by};
 use super::{Action, text_at, values_at};
+use crate::json::Value;
 
 /// The labels of Kubernetes that a kubelet sets itself, beside those below `kubelet.kubernetes.io` and `node.kubernetes.io`.
 const KUBELET_LABELS: [&str; 10] = [
@@ -257,9 +256,9 @@ impl Write<'_> {
         let names = [before, after]
             .into_iter()
             .filter_map(Value::as_object)
-            .flat_map(serde_json::Map::keys);
+            .flat_map(crate::json::Map::keys);
         let names: BTreeSet<&str> = names
-            .map(String::as_str)
+            .map(|name| name.as_str())
             .filter(|name| before[name] != after[name] && is_reserved(name))
             .collect();
         let names = Vec::from_iter(names).join(", ");

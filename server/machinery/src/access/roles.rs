@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, HashSet};
 use std::io::Read as _;
 
 use flate2::read::GzDecoder;
-use serde_json::{Value, json};
 
 use super::escalation::missing;
 use super::rbac::Rule;
 use super::text_at;
+use crate::json::{Value, json};
 use crate::selector::labels::Labels;
 
 const ROLES: &[u8] = include_bytes!("../../data/roles.json.gz");
@@ -74,7 +74,7 @@ pub fn aggregate(objects: &[Value]) -> Vec<(usize, Value)> {
                 if rules.is_empty() {
                     Value::Null
                 } else {
-                    json!(rules)
+                    Value::of(&rules)
                 },
             ));
         }
@@ -111,10 +111,7 @@ pub fn top_up(stored: &mut Value, builtin: &Value) {
     } else if builtin["aggregationRule"].is_null() && stored["rules"] != builtin["rules"] {
         let held = Rule::all_of(stored);
         let lacking = missing(&held.iter().collect::<Vec<_>>(), &Rule::all_of(builtin));
-        (
-            "rules",
-            lacking.iter().flatten().map(|rule| json!(rule)).collect(),
-        )
+        ("rules", lacking.iter().flatten().map(Value::of).collect())
     } else {
         return;
     };

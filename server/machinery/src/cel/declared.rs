@@ -4,11 +4,10 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use serde_json::{Value, json};
-
 use super::parse::RESERVED;
 use super::types::Type;
 use crate::custom;
+use crate::json::{Value, json};
 use crate::schema::ListKind;
 
 /// Estimates assume a request of this size.
@@ -129,7 +128,7 @@ impl Declared {
             .filter_map(Value::as_object)
             .flatten();
         let fields: BTreeMap<_, _> = all
-            .filter_map(|(name, field)| Some((name.clone(), Self::of(field, false)?)))
+            .filter_map(|(name, field)| Some((name.to_string(), Self::of(field, false)?)))
             .collect();
         let required = schema["required"]
             .as_array()

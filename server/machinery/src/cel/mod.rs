@@ -22,8 +22,6 @@ mod value;
 
 use std::sync::Arc;
 
-use serde_json::Value;
-
 pub use self::declared::Declared;
 pub use self::run::{Budget, Fault};
 pub use self::types::Type;
@@ -31,6 +29,7 @@ pub use self::types::Type;
 pub(crate) use self::library::times::duration_in_words;
 
 use self::syntax::Issue;
+use crate::json::Value;
 
 /// A name that an expression may use.
 pub struct Variable<'a> {

@@ -7,7 +7,6 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use bumpalo::Bump;
-use serde_json::Value;
 
 use super::declared::Declared;
 use super::library::Function;
@@ -15,6 +14,7 @@ use super::plan::{Op, Step};
 use super::price::Price;
 use super::syntax::{Literal, Selection};
 use super::value::{List, Map, Val};
+use crate::json::Value;
 
 /// The most that one expression may cost.
 const MOST_COST: u64 = 1_000_000;

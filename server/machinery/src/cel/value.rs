@@ -6,13 +6,13 @@ use std::net::IpAddr;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
-use serde_json::Value;
 
 use super::declared::{ANY, Declared, Shape, unescaped};
 use super::library::kubernetes::{Amount, Format, compare_versions};
 use super::library::times::{self, Time};
 use super::run::{Fault, Meter, Outcome};
 use crate::custom::Pattern;
+use crate::json::Value;
 use crate::schema::ListKind;
 use crate::status::printed;
 
@@ -51,7 +51,7 @@ pub(super) enum List<'a> {
 
 #[derive(Clone, Copy)]
 pub(super) enum Map<'a> {
-    Json(&'a serde_json::Map<String, Value>, &'a Declared),
+    Json(&'a crate::json::Map, &'a Declared),
     /// Sorted by [`Val::key`].
     Made(&'a [(Val<'a>, Val<'a>)]),
 }
@@ -501,7 +501,7 @@ impl<'a> Map<'a> {
             ) => {
                 let name = unescaped(name);
                 fields
-                    .get(&*name)
+                    .get(&name)
                     .filter(|value| !value.is_null())
                     .and_then(|value| Some((value, &**known.get(&*name)?)))
             }

@@ -1,9 +1,8 @@
 //! Horizontal pod autoscalers: `autoscaling/v1` only has a field for the CPU load. All other metrics of a v2 object are
 //! in annotations of the v1 object, as JSON in v1's own words. So nothing is lost on the way there and back.
 
-use serde_json::{Map, Value, json};
-
 use super::rename;
+use crate::json::{Map, Value, json};
 
 const METRICS: &str = "autoscaling.alpha.kubernetes.io/metrics";
 const CURRENT_METRICS: &str = "autoscaling.alpha.kubernetes.io/current-metrics";
@@ -27,10 +26,10 @@ pub(super) fn to_version_2(autoscaler: &mut Value) {
             let resource = json!({ "name": "cpu", "target": target });
             all.push(json!({ "type": "Resource", "resource": resource }));
         }
-        spec.insert("metrics".to_owned(), Value::Array(all));
+        spec.insert("metrics", Value::Array(all));
         if let Some(mut behavior) = behavior {
             rename_all(&mut behavior, uncapitalised);
-            spec.insert("behavior".to_owned(), behavior);
+            spec.insert("behavior", behavior);
         }
     }
     if let Some(status) = fields_of(autoscaler, "status") {
@@ -44,10 +43,10 @@ pub(super) fn to_version_2(autoscaler: &mut Value) {
             all.push(json!({ "type": "Resource", "resource": resource }));
         }
         if !all.is_empty() {
-            status.insert("currentMetrics".to_owned(), Value::Array(all));
+            status.insert("currentMetrics", Value::Array(all));
         }
         if let Some(conditions) = conditions {
-            status.insert("conditions".to_owned(), conditions);
+            status.insert("conditions", conditions);
         }
         // Only version 1 writes this field if it is 0.
         if status.get(CURRENT_REPLICAS) == Some(&json!(0)) {
@@ -57,7 +56,7 @@ pub(super) fn to_version_2(autoscaler: &mut Value) {
 }
 
 /// Whether a v1 object has metrics in its annotation.
-pub(crate) fn has_other_metrics(autoscaler: &Map<String, Value>) -> bool {
+pub(crate) fn has_other_metrics(autoscaler: &Map) -> bool {
     let annotation = autoscaler
         .get("metadata")
         .and_then(|metadata| metadata.get("annotations")?.get(METRICS)?.as_str());
@@ -72,7 +71,7 @@ pub(super) fn to_version_1(autoscaler: &mut Value) {
         if let Some(place) = others.iter().rposition(is_load_of_cpu) {
             let metric = others.remove(place);
             let target = metric["resource"]["target"]["averageUtilization"].clone();
-            spec.insert("targetCPUUtilizationPercentage".to_owned(), target);
+            spec.insert("targetCPUUtilizationPercentage", target);
         }
         others.iter_mut().for_each(metric_to_version_1);
         let mut behavior = spec.remove("behavior");
@@ -95,7 +94,7 @@ pub(super) fn to_version_1(autoscaler: &mut Value) {
                 .cloned()
         });
         if let Some(load) = loads.next() {
-            status.insert("currentCPUUtilizationPercentage".to_owned(), load);
+            status.insert("currentCPUUtilizationPercentage", load);
         }
         all.iter_mut().for_each(current_to_version_1);
         status.entry(CURRENT_REPLICAS).or_insert(json!(0));
@@ -181,13 +180,13 @@ fn metric_to_version_2(metric: &mut Value) {
             } else {
                 "Value"
             };
-            target.insert("type".to_owned(), kind.into());
+            target.insert("type", kind.into());
             // V1 always has the value of an object's metric. It is zero if the target is an average.
             if kind == "AverageValue" && target.get("value").is_some_and(is_zero) {
                 target.remove("value");
             }
             identity_to_version_2(source, selector);
-            source.insert("target".to_owned(), Value::Object(target));
+            source.insert("target", Value::Object(target));
         }
     }
     drop_nulls(metric);
@@ -198,58 +197,58 @@ fn current_to_version_2(metric: &mut Value) {
         if let Some(source) = fields_of(metric, name) {
             let current = gather(source, current_names(name));
             identity_to_version_2(source, selector);
-            source.insert("current".to_owned(), Value::Object(current));
+            source.insert("current", Value::Object(current));
         }
     }
     drop_nulls(metric);
 }
 
 /// Takes the amount out of its object.
-fn flatten(source: &mut Map<String, Value>, amount: &str, names: &[(&str, &str)]) {
+fn flatten(source: &mut Map, amount: &str, names: &[(&str, &str)]) {
     let amount = source.remove(amount).unwrap_or_default();
     for (from, to) in names {
         if let Some(value) = amount.get(from) {
-            source.insert((*to).to_owned(), value.clone());
+            source.insert(*to, value.clone());
         }
     }
 }
 
 /// Puts the amount into an object of its own.
-fn gather(source: &mut Map<String, Value>, names: &[(&str, &str)]) -> Map<String, Value> {
+fn gather(source: &mut Map, names: &[(&str, &str)]) -> Map {
     let mut amount = Map::new();
     for (to, from) in names {
-        if let Some(value) = source.remove(*from).filter(|value| !value.is_null()) {
-            amount.insert((*to).to_owned(), value);
+        if let Some(value) = source.remove(from).filter(|value| !value.is_null()) {
+            amount.insert(*to, value);
         }
     }
     amount
 }
 
-fn identity_to_version_1(source: &mut Map<String, Value>, selector: &str) {
+fn identity_to_version_1(source: &mut Map, selector: &str) {
     if let Some(metric) = source.remove("metric") {
         for (from, to) in [("name", "metricName"), ("selector", selector)] {
             if let Some(value) = metric.get(from) {
-                source.insert(to.to_owned(), value.clone());
+                source.insert(to, value.clone());
             }
         }
     }
     if let Some(object) = source.remove("describedObject") {
-        source.insert("target".to_owned(), object);
+        source.insert("target", object);
     }
 }
 
-fn identity_to_version_2(source: &mut Map<String, Value>, selector: &str) {
+fn identity_to_version_2(source: &mut Map, selector: &str) {
     let mut metric = Map::new();
     for (to, from) in [("name", "metricName"), ("selector", selector)] {
         if let Some(value) = source.remove(from).filter(|value| !value.is_null()) {
-            metric.insert(to.to_owned(), value);
+            metric.insert(to, value);
         }
     }
     if !metric.is_empty() {
-        source.insert("metric".to_owned(), Value::Object(metric));
+        source.insert("metric", Value::Object(metric));
     }
     if let Some(object) = source.remove("target") {
-        source.insert("describedObject".to_owned(), object);
+        source.insert("describedObject", object);
     }
 }
 
@@ -267,7 +266,7 @@ fn drop_nulls(metric: &mut Value) {
     }
 }
 
-fn fields_of<'a>(value: &'a mut Value, name: &str) -> Option<&'a mut Map<String, Value>> {
+fn fields_of<'a>(value: &'a mut Value, name: &str) -> Option<&'a mut Map> {
     value.get_mut(name).and_then(Value::as_object_mut)
 }
 
@@ -299,7 +298,7 @@ fn put_annotation(autoscaler: &mut Value, name: &str, value: &Value) {
     };
     let annotations = metadata.entry("annotations").or_insert_with(|| json!({}));
     if let Some(annotations) = annotations.as_object_mut() {
-        annotations.insert(name.to_owned(), value.to_string().into());
+        annotations.insert(name, value.to_string().into());
     }
 }
 
@@ -314,7 +313,7 @@ fn rename_all(behavior: &mut Value, name: fn(&str) -> String) {
         }
         match value {
             Value::Object(fields) => {
-                let names: Vec<String> = fields.keys().cloned().collect();
+                let names: Vec<_> = fields.keys().cloned().collect();
                 fields.retain(|_, value| !value.is_null());
                 let renamed = names.iter().map(|old| (old.as_str(), name(old)));
                 let renamed: Vec<(&str, String)> = renamed.collect();

@@ -1,8 +1,7 @@
 //! Events: `events.k8s.io/v1` and the core have the same fields under different names.
 
-use serde_json::Value;
-
 use super::rename;
+use crate::json::Value;
 
 /// Names in `events.k8s.io/v1`, and in the core. All others are the same.
 pub(crate) const NAMES: [(&str, &str); 7] = [

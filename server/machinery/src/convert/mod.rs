@@ -4,12 +4,11 @@
 mod autoscaler;
 mod event;
 
-use serde_json::Value;
-
 pub(crate) use autoscaler::has_other_metrics;
 pub(crate) use event::NAMES as EVENT_NAMES;
 
 use crate::custom::Conversion;
+use crate::json::Value;
 use crate::kind::Kind;
 
 /// Converts an object to the stored version. Nothing changes if that is the served version, too, or if only a webhook can
@@ -93,16 +92,15 @@ fn rename<'a>(object: &mut Value, names: impl IntoIterator<Item = (&'a str, &'a 
     };
     for (from, to) in names {
         if let Some(value) = fields.remove(from) {
-            fields.insert(to.to_owned(), value);
+            fields.insert(to, value);
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
+    use crate::json::json;
     use crate::kind::Kinds;
 
     #[test]

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use serde::Serialize;
-use serde_json::{Map, Value, json};
 
 use super::Custom;
+use crate::json::{Map, Value, json};
 use crate::kind::Kind;
 use crate::validate;
 
@@ -268,7 +268,7 @@ fn restore(old: &Value, new: &mut Value) -> Result<(), String> {
                 if metadata.get(name) != Some(&texts) {
                     check_texts(name, &texts)?;
                 }
-                metadata.insert(name.to_owned(), texts);
+                metadata.insert(name, texts);
             }
             Some(other) => {
                 let found = type_of(&other);
@@ -348,7 +348,7 @@ mod tests {
 
     #[test]
     fn a_review_is_sent_in_the_first_version_that_both_know() {
-        let sent = serde_json::to_value(review(&["v2", "v1", "v1beta1"], 1)).unwrap();
+        let sent = Value::of(&review(&["v2", "v1", "v1beta1"], 1));
         assert_eq!(
             sent,
             json!({
@@ -356,7 +356,7 @@ mod tests {
                 "request": { "uid": "7", "desiredAPIVersion": "example.com/v2", "objects": [door("v1", "a")] },
             })
         );
-        let older = serde_json::to_value(review(&["v1beta1", "v1"], 0)).unwrap();
+        let older = Value::of(&review(&["v1beta1", "v1"], 0));
         assert_eq!(older["apiVersion"], "apiextensions.k8s.io/v1beta1");
         let webhook = json!({ "conversionReviewVersions": ["v2"] });
         let refused = Review::new(&webhook, "example.com/v2", Vec::new(), String::new());

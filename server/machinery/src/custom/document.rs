@@ -9,9 +9,9 @@ use flate2::Compression;
 use flate2::read::DeflateDecoder;
 use flate2::write::DeflateEncoder;
 use serde::Deserialize;
-use serde_json::Value;
 use serde_json::value::RawValue;
 
+use crate::json::Value;
 use crate::schema::Schema;
 
 /// A schema with its text, from which documents about the API and rules in CEL are made. Copies share both.
@@ -101,9 +101,8 @@ pub fn without_schemas(json: &[u8]) -> (Vec<u8>, Vec<&str>) {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
+    use crate::json::json;
 
     #[test]
     fn a_document_comes_back_as_it_was() {

@@ -1,9 +1,8 @@
 //! Fills in the defaults of custom objects.
 
-use serde_json::Value;
-
 use super::Custom;
 use super::rules::{Said, default, field, inside, is_nullable, own};
+use crate::json::Value;
 use crate::schema::{Schema, Shape};
 
 /// How much may be filled into one object, about as bytes of JSON. No object may be as large as that.
@@ -66,7 +65,7 @@ fn fill_inside(value: &mut Value, schema: &Schema, room: &mut Room) {
                             return;
                         };
                         fill_inside(&mut value, schema, room);
-                        object.insert(name.to_string(), value);
+                        object.insert(name, value);
                     }
                     (None, None) => {}
                 }

@@ -3,9 +3,8 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use serde_json::{Value, json};
-
 use super::{Conversion, Custom, Document, Scale, Validations, Version, VersionRank};
+use crate::json::{Value, json};
 use crate::kind::{GroupVersion, Kind, NameRule, Subresource};
 use crate::table;
 use crate::validate::Place;

@@ -27,8 +27,6 @@ mod versions;
 
 use std::sync::Arc;
 
-use serde_json::Value;
-
 pub use check::{created, follow_rules, updated};
 pub use convert::{Conversion, Review, in_place};
 pub use document::{Document, without_schemas};
@@ -46,6 +44,7 @@ pub use rules::{Bound, Format, Inside, Range, Rules};
 pub use validations::Validations;
 pub(crate) use versions::VersionRank;
 
+use crate::json::Value;
 use crate::schema::Schema;
 use crate::table::Column;
 

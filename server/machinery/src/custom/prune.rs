@@ -1,12 +1,11 @@
 //! Leaves out the fields of custom objects that their schema does not have.
 
-use serde_json::{Map, Value};
-
 use super::Custom;
 use super::place::Place;
 use super::read::METADATA;
 use super::rules::{Said, default, field, inside, is_nullable};
 use crate::decode::{self, DEPTH_LIMIT, Decoded};
+use crate::json::{Map, Value};
 use crate::schema::{Schema, Shape};
 use crate::status::Status;
 
@@ -201,7 +200,7 @@ impl Walk {
 
     fn object(
         &mut self,
-        object: &mut Map<String, Value>,
+        object: &mut Map,
         schema: &Schema,
         keeps: bool,
         is_object: bool,

@@ -3,11 +3,10 @@
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 
-use serde_json::{Map, Value};
-
 use super::formats;
 use super::pattern::Pattern;
 use super::rules::{Bound, Format, Inside, Range, Rules, inside};
+use crate::json::{Map, Text, Value};
 use crate::schema::{self, Definition, Fields, ListKind, Schema, Schemas, Shape};
 
 /// The definition of the metadata of all objects.
@@ -75,7 +74,7 @@ impl<'d> Reader<'d> {
     }
 
     /// The type. If none is named, what else is said shows which one is meant.
-    fn shape(&mut self, said: &'d Map<String, Value>) -> Shape {
+    fn shape(&mut self, said: &'d Map) -> Shape {
         let has = |name: &str| said.contains_key(name);
         if is(said, "x-kubernetes-int-or-string") {
             return Shape::IntOrString;
@@ -97,12 +96,12 @@ impl<'d> Reader<'d> {
         }
     }
 
-    fn list(&mut self, said: &'d Map<String, Value>) -> Shape {
+    fn list(&mut self, said: &'d Map) -> Shape {
         let items = said.get("items").unwrap_or(&Value::Null);
         Shape::List(Box::new(self.schema(items)))
     }
 
-    fn object(&mut self, said: &'d Map<String, Value>) -> Shape {
+    fn object(&mut self, said: &'d Map) -> Shape {
         if let Some(values @ Value::Object(_)) = said.get("additionalProperties") {
             return Shape::Map(Box::new(self.schema(values)));
         }
@@ -116,7 +115,7 @@ impl<'d> Reader<'d> {
         })
     }
 
-    fn rules(&mut self, said: &'d Map<String, Value>, inside: Inside) -> Rules {
+    fn rules(&mut self, said: &'d Map, inside: Inside) -> Rules {
         let number = |name: &str| said.get(name).and_then(Value::as_f64);
         let range = |least: &str, most: &str| Range {
             least: said.get(least).and_then(Value::as_i64),
@@ -182,29 +181,29 @@ impl<'d> Reader<'d> {
     }
 }
 
-fn text<'d>(said: &'d Map<String, Value>, name: &str) -> &'d str {
+fn text<'d>(said: &'d Map, name: &str) -> &'d str {
     said.get(name).and_then(Value::as_str).unwrap_or_default()
 }
 
-fn texts(said: &Map<String, Value>, name: &str) -> Vec<Box<str>> {
+fn texts(said: &Map, name: &str) -> Vec<Box<str>> {
     let texts = said.get(name).and_then(Value::as_array);
     let texts = texts.into_iter().flatten().filter_map(Value::as_str);
     texts.map(Into::into).collect()
 }
 
-fn is(said: &Map<String, Value>, name: &str) -> bool {
+fn is(said: &Map, name: &str) -> bool {
     said.get(name) == Some(&Value::Bool(true))
 }
 
-fn is_plain(said: &Map<String, Value>) -> bool {
-    let is_known = |(name, value): (&String, &Value)| {
+fn is_plain(said: &Map) -> bool {
+    let is_known = |(name, value): (&Text, &Value)| {
         PLAIN.contains(&name.as_str())
             || name == "additionalProperties" && value.is_object() && !said.contains_key("required")
     };
     !text(said, "type").is_empty() && said.iter().all(is_known)
 }
 
-pub(crate) fn list_kind(said: &Map<String, Value>) -> ListKind {
+pub(crate) fn list_kind(said: &Map) -> ListKind {
     match text(said, "x-kubernetes-list-type") {
         "set" => ListKind::Set,
         "map" => ListKind::Map(texts(said, "x-kubernetes-list-map-keys")),
@@ -213,7 +212,7 @@ pub(crate) fn list_kind(said: &Map<String, Value>) -> ListKind {
 }
 
 /// The format, if upstream knows it for this type.
-fn format(said: &Map<String, Value>) -> Option<Format> {
+fn format(said: &Map) -> Option<Format> {
     let name = text(said, "format");
     let check = match text(said, "type") {
         "integer" if matches!(name, "int32" | "int64") => None,

@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use serde_json::Value;
-
 use super::formats;
 use super::pattern::Pattern;
+use crate::json::Value;
 use crate::schema::{Schema, Shape};
 
 /// The rules for a value. All of them apply only to values of the type that they are about: a length says nothing of

@@ -2,11 +2,10 @@
 
 use std::sync::{Arc, OnceLock};
 
-use serde_json::Value;
-
 use super::Document;
 use super::definition::field;
 use crate::cel::{Declared, Program, Refusal, Type, Variable};
+use crate::json::{Text, Value};
 
 pub(super) const WORD: &str = "x-kubernetes-validations";
 
@@ -68,14 +67,14 @@ impl Tree {
             .cloned()
             .or_else(|| written.first().and_then(|_| Declared::of(schema, is_root)));
         let declared = declared.as_ref();
-        let field = |(name, field): (&String, _)| {
+        let field = |(name, field): (&Text, _)| {
             let tree = Self::of(
                 field,
                 declared.and_then(|object| object.field(name)),
                 false,
                 is_stored,
             )?;
-            Some((name.clone(), tree))
+            Some((name.to_string(), tree))
         };
         let fields: Vec<_> = schema["properties"]
             .as_object()

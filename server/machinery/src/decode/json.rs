@@ -6,8 +6,9 @@
 use std::borrow::Cow;
 use std::collections::HashSet;
 
-use serde_json::{Map, Value};
+use smallvec::SmallVec;
 
+use crate::json::{Map, Value};
 use crate::schema::{Definition, Fields, Schema, Schemas, Shape};
 
 use super::DEPTH_LIMIT;
@@ -53,6 +54,8 @@ pub(super) fn read_any(
 
 struct Parser<'b, 'f, 's, 'g> {
     body: &'b [u8],
+    /// The body if it is UTF-8, else empty. One check of it is quicker than one of each string.
+    valid: &'b str,
     /// The position of the next byte.
     at: usize,
     schemas: &'s Schemas,
@@ -72,6 +75,7 @@ impl<'b, 'f, 's, 'g> Parser<'b, 'f, 's, 'g> {
     fn new(body: &'b [u8], schemas: &'s Schemas, findings: &'f mut Findings<'g>) -> Self {
         Self {
             body,
+            valid: str::from_utf8(body).unwrap_or_default(),
             at: 0,
             schemas,
             leaves: Leaves::new(schemas),
@@ -132,10 +136,10 @@ impl<'b, 'f, 's, 'g> Parser<'b, 'f, 's, 'g> {
         definition: Option<Definition>,
         place: &Place<'_>,
         depth: usize,
-        mut object: Map<String, Value>,
+        mut object: Map,
     ) -> Result<Value, String> {
         // The names in this object so far. Names that an earlier object had are no duplicates.
-        let mut names: Vec<&str> = Vec::new();
+        let mut names: SmallVec<[&str; 16]> = SmallVec::new();
         let mut is_first = true;
         while let Some(key) = self.key(&mut is_first)? {
             let Some((name, schema)) = fields.fields.get_key_value(key.as_ref()) else {
@@ -150,7 +154,7 @@ impl<'b, 'f, 's, 'g> Parser<'b, 'f, 's, 'g> {
             let before = object.remove(name);
             let inner = Place::Field(place, name, definition);
             if let Some(value) = self.known(schema, &inner, depth, before)? {
-                object.insert(String::from(name), value);
+                object.insert(name, value);
             }
         }
         Ok(Value::Object(object))
@@ -161,7 +165,7 @@ impl<'b, 'f, 's, 'g> Parser<'b, 'f, 's, 'g> {
         values: &Schema,
         place: &Place<'_>,
         depth: usize,
-        mut map: Map<String, Value>,
+        mut map: Map,
     ) -> Result<Value, String> {
         // Keys that an earlier map had are no duplicates. Mostly there is no earlier map, and no set is needed.
         let has_earlier = !map.is_empty();
@@ -177,7 +181,7 @@ impl<'b, 'f, 's, 'g> Parser<'b, 'f, 's, 'g> {
             }
             let value = self.known(values, &Place::Key(place, &key), depth, None)?;
             let value = value.unwrap_or_else(|| leaf::zero(self.schemas.shape(values)));
-            map.insert(key.into_owned(), value);
+            map.insert(key, value);
         }
         Ok(Value::Object(map))
     }
@@ -203,7 +207,7 @@ impl<'b, 'f, 's, 'g> Parser<'b, 'f, 's, 'g> {
                         self.findings.duplicate(place, &key);
                     }
                     let value = self.any(&Place::Key(place, &key), depth + 1, minds)?;
-                    map.insert(key.into_owned(), value);
+                    map.insert(key, value);
                 }
                 Ok(Value::Object(map))
             }
@@ -228,7 +232,7 @@ impl<'b, 'f, 's, 'g> Parser<'b, 'f, 's, 'g> {
                     }
                 }
             }
-            Start::Leaf(Leaf::Text(text)) => Ok(Value::String(text.into_owned())),
+            Start::Leaf(Leaf::Text(text)) => Ok(text.into()),
             Start::Leaf(Leaf::Bool(value)) => Ok(Value::Bool(value)),
             Start::Leaf(_) => Ok(Value::Null),
         }
@@ -401,10 +405,13 @@ impl<'b, 'f, 's, 'g> Parser<'b, 'f, 's, 'g> {
         let start = self.at;
         self.plain_text();
         if self.peek() == Some(b'"') {
-            let text = &self.body[start..self.at];
+            let place = start..self.at;
             self.at += 1;
-            // What is not UTF-8 is replaced, as Go does.
-            return Ok(String::from_utf8_lossy(text));
+            return Ok(match self.valid.get(place.clone()) {
+                Some(text) => Cow::Borrowed(text),
+                // What is not UTF-8 is replaced, as Go does.
+                None => String::from_utf8_lossy(&self.body[place]),
+            });
         }
         let mut text = self.body[start..self.at].to_vec();
         loop {

@@ -2,13 +2,12 @@
 
 use std::borrow::Cow;
 
-use serde_json::{Number, Value};
-
+use crate::json::{Map, Number, Value};
 use crate::schema::{Definition, Format, Schema, Schemas, Shape};
+use crate::time::{Precision, Time};
 
 use super::findings::{Findings, Place};
 use super::quantity;
-use super::time::{Precision, Time};
 
 /// A value that contains no others, as it was read.
 pub(super) enum Leaf<'a> {
@@ -99,7 +98,7 @@ pub(super) fn zero(shape: &Shape) -> Value {
         Shape::Text(_) => "".into(),
         Shape::Quantity => "0".into(),
         Shape::List(_) => Value::Array(Vec::new()),
-        Shape::Map(_) | Shape::Object(_) => Value::Object(serde_json::Map::new()),
+        Shape::Map(_) | Shape::Object(_) => Value::Object(Map::new()),
     }
 }
 
@@ -142,14 +141,14 @@ impl Leaves {
             (Shape::IntOrString, Leaf::Number(read)) => {
                 whole(&read, false, schema, place, findings)
             }
-            (Shape::Any | Shape::IntOrString, Leaf::Text(text)) => text.into_owned().into(),
-            (Shape::Text(Format::Plain), Leaf::Text(text)) => text.into_owned().into(),
+            (Shape::Any | Shape::IntOrString, Leaf::Text(text)) => text.into(),
+            (Shape::Text(Format::Plain), Leaf::Text(text)) => text.into(),
             (Shape::Text(Format::Bytes), Leaf::Text(text)) => bytes(text, findings),
             (Shape::Text(Format::DateTime), Leaf::Text(text)) => {
                 self.date_time(text, definition, findings)
             }
-            (Shape::Quantity, Leaf::Text(text)) => amount(text.trim().to_owned(), findings),
-            (Shape::Quantity, Leaf::Number(read)) => amount(read.text(), findings),
+            (Shape::Quantity, Leaf::Text(text)) => amount(text.trim(), findings),
+            (Shape::Quantity, Leaf::Number(read)) => amount(&read.text(), findings),
             (Shape::Quantity, _) => {
                 findings.refuse(|| quantity::FORM.to_owned());
                 Value::Null
@@ -168,10 +167,10 @@ impl Leaves {
         findings: &mut Findings<'_>,
     ) -> Value {
         let precision = match definition {
-            None => return text.into_owned().into(),
+            None => return text.into(),
             one if one == self.time => Precision::Seconds,
             one if one == self.micro_time => Precision::Microseconds,
-            Some(_) => return text.into_owned().into(),
+            Some(_) => return text.into(),
         };
         match Time::read(&text, precision) {
             Ok(time) => time.write(precision).into(),
@@ -199,8 +198,8 @@ fn whole(
     }
 }
 
-fn amount(text: String, findings: &mut Findings<'_>) -> Value {
-    match quantity::check(&text) {
+fn amount(text: &str, findings: &mut Findings<'_>) -> Value {
+    match quantity::check(text) {
         Ok(()) => text.into(),
         Err(why) => {
             findings.refuse(|| why.to_owned());

@@ -12,15 +12,13 @@ mod json;
 mod leaf;
 pub(crate) mod protobuf;
 mod quantity;
-pub(crate) mod time;
 mod tree;
 mod yaml;
 
 #[cfg(test)]
 mod tests;
 
-use serde_json::Value;
-
+use crate::json::Value;
 use crate::schema::{Definition, Schemas};
 use crate::status::Status;
 

@@ -1,8 +1,7 @@
 //! What upstream's decoder answers, case by case.
 
-use serde_json::{Value, json};
-
 use super::*;
+use crate::json::{Value, json};
 
 fn definition(name: &str) -> Definition {
     let names = [

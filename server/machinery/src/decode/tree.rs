@@ -1,7 +1,6 @@
 //! Checks trees against the schema, in place.
 
-use serde_json::{Map, Value};
-
+use crate::json::{Map, Value};
 use crate::schema::{Definition, Schema, Schemas, Shape};
 
 use super::DEPTH_LIMIT;

@@ -7,8 +7,8 @@
 use std::collections::HashMap;
 
 use granit_parser::{Event, Parser, ScalarStyle, ScanError, Span, Tag};
-use serde_json::{Map, Number, Value};
 
+use crate::json::{Map, Number, Value};
 use crate::schema::{Definition, Schemas};
 
 use super::findings::{FAULTS_LIMIT, Findings};
@@ -166,7 +166,7 @@ impl<'t> Reader<'t> {
 
     fn key(&mut self, event: Event<'t>, depth: usize) -> Result<Key, String> {
         match self.node(event, depth + 1)? {
-            Value::String(text) => Ok(Key::Text(text)),
+            Value::String(text) => Ok(Key::Text(text.into())),
             Value::Bool(value) => Ok(Key::Boolean(value)),
             Value::Number(number) => Ok(Key::Number(number)),
             Value::Null => Err("unsupported map key of type: %!s(<nil>), key: <nil>".to_owned()),
@@ -180,7 +180,7 @@ impl<'t> Reader<'t> {
         key: Key,
         value: Value,
         line: usize,
-        map: &mut Map<String, Value>,
+        map: &mut Map,
         others: &mut HashMap<String, Key>,
     ) {
         let name = key.name();
@@ -205,7 +205,7 @@ impl<'t> Reader<'t> {
         &mut self,
         merged: Value,
         line: usize,
-        map: &mut Map<String, Value>,
+        map: &mut Map,
         others: &mut HashMap<String, Key>,
     ) -> Result<(), String> {
         let maps = match merged {
@@ -224,7 +224,7 @@ impl<'t> Reader<'t> {
                 continue;
             };
             for (name, value) in members {
-                self.put(Key::Text(name), value, line, map, others);
+                self.put(Key::Text(name.into()), value, line, map, others);
             }
         }
         Ok(())

@@ -3,15 +3,14 @@
 
 use std::collections::HashSet;
 
-use serde_json::{Map, Value, json};
-
 use super::table::Table;
 use super::{Walk, defined, object_at, object_in, object_of, objects_at, objects_in, text_at};
 use crate::amounts::{self, View};
+use crate::json::{Map, Value, json};
 use crate::kind::Kind;
 use crate::quantity::Quantity;
 
-type Object = Map<String, Value>;
+type Object = Map;
 
 /// The finalizer that keeps a namespace until it is empty.
 const NAMESPACE_FINALIZER: &str = "kubernetes";
@@ -68,7 +67,7 @@ pub fn prepare_status(kind: &Kind, object: &mut Value) {
         ("apiregistration.k8s.io", "APIService") => api_service_status(fields, &mut status),
         _ => {}
     }
-    fields.insert("status".to_owned(), status);
+    fields.insert("status", status);
     // The status gets its own defaults, as it would when it is read.
     Walk::builtin().visit(&defined(definition), object, 0);
 }
@@ -165,7 +164,7 @@ fn match_addresses(new: &mut Object, old: &Object) {
         new.remove("clusterIPs");
     } else {
         let list = json!([now]);
-        new.insert("clusterIPs".to_owned(), list);
+        new.insert("clusterIPs", list);
     }
 }
 
@@ -180,10 +179,7 @@ fn set_template_generation(object: &mut Object, generation: i64) {
     let annotations =
         object_of(object, "metadata").and_then(|metadata| object_of(metadata, "annotations"));
     if let Some(annotations) = annotations {
-        annotations.insert(
-            TEMPLATE_GENERATION.to_owned(),
-            Value::from(generation.to_string()),
-        );
+        annotations.insert(TEMPLATE_GENERATION, Value::from(generation.to_string()));
     }
 }
 
@@ -230,11 +226,11 @@ fn claim(claim: &mut Object) {
     let (old, new) = ("dataSource", "dataSourceRef");
     match (object_at(spec, old).cloned(), object_at(spec, new).cloned()) {
         (Some(source), None) => {
-            spec.insert(new.to_owned(), Value::Object(source));
+            spec.insert(new, Value::Object(source));
         }
         (None, Some(mut source)) if text_at(&source, "namespace").is_empty() => {
             source.remove("namespace");
-            spec.insert(old.to_owned(), Value::Object(source));
+            spec.insert(old, Value::Object(source));
         }
         _ => {}
     }
@@ -348,7 +344,7 @@ fn pod_resources(pod: &mut Object) {
     if let Some(resources) = resources {
         for (list, amounts) in [("requests", requests), ("limits", limits)] {
             if !amounts.is_empty() {
-                resources.insert(list.to_owned(), amounts::write(&amounts));
+                resources.insert(list, amounts::write(&amounts));
             }
         }
     }

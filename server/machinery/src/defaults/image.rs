@@ -1,11 +1,10 @@
 //! Names of images, as far as the default of a pull policy needs them.
 
-use serde_json::{Map, Value};
-
 use super::text_at;
+use crate::json::{Map, Value};
 
 /// Sets a pull policy if there is none: `Always` for an image that has the tag `latest`, or neither tag nor digest.
-pub(super) fn default_pull_policy(object: &mut Map<String, Value>, image: &str, policy: &str) {
+pub(super) fn default_pull_policy(object: &mut Map, image: &str, policy: &str) {
     if object.contains_key(policy) {
         return;
     }
@@ -14,7 +13,7 @@ pub(super) fn default_pull_policy(object: &mut Map<String, Value>, image: &str, 
     } else {
         "IfNotPresent"
     };
-    object.insert(policy.to_owned(), Value::from(value));
+    object.insert(policy, Value::from(value));
 }
 
 /// The longest valid name.

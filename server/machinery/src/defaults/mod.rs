@@ -15,13 +15,12 @@ mod create;
 mod image;
 mod rules;
 mod table;
-mod time;
 
-use serde_json::{Map, Value};
-
+use crate::json::{Map, Value};
 use crate::kind::Kind;
 use crate::quantity;
 use crate::schema::{Format, Schema, Schemas, Shape};
+use crate::time::{self, Precision};
 
 pub use create::{prepare_create, prepare_status, prepare_update};
 
@@ -94,7 +93,7 @@ impl Walk {
         match (&schema.shape, value) {
             (Shape::Defined(definition), value) => {
                 if Some(*definition) == self.table.micro_time {
-                    time::normalise(value, time::Precision::Micros);
+                    time::normalise(value, Precision::Microseconds);
                     return;
                 }
                 let schema = self.schemas.get(*definition);
@@ -110,7 +109,7 @@ impl Walk {
             }
             (Shape::Object(fields), Value::Object(object)) => {
                 for (name, value) in object {
-                    if let Some(field) = fields.fields.get(name.as_str()) {
+                    if let Some(field) = fields.fields.get(name) {
                         self.visit(field, value, depth + 1);
                     }
                 }
@@ -131,32 +130,24 @@ impl Walk {
                 }
             }
             (Shape::Quantity, value) => quantity::canonicalise(value),
-            (Shape::Text(Format::DateTime), value) => {
-                time::normalise(value, time::Precision::Seconds)
-            }
+            (Shape::Text(Format::DateTime), value) => time::normalise(value, Precision::Seconds),
             _ => {}
         }
     }
 }
 
 /// The object in a field. `None` if the field is missing or has another type.
-fn object_at<'a>(object: &'a Map<String, Value>, name: &str) -> Option<&'a Map<String, Value>> {
+fn object_at<'a>(object: &'a Map, name: &str) -> Option<&'a Map> {
     object.get(name)?.as_object()
 }
 
 /// The same to be changed.
-fn object_in<'a>(
-    object: &'a mut Map<String, Value>,
-    name: &str,
-) -> Option<&'a mut Map<String, Value>> {
+fn object_in<'a>(object: &'a mut Map, name: &str) -> Option<&'a mut Map> {
     object.get_mut(name)?.as_object_mut()
 }
 
 /// The same, created if it is missing. `None` if the field has another type.
-fn object_of<'a>(
-    object: &'a mut Map<String, Value>,
-    name: &str,
-) -> Option<&'a mut Map<String, Value>> {
+fn object_of<'a>(object: &'a mut Map, name: &str) -> Option<&'a mut Map> {
     object
         .entry(name)
         .or_insert_with(|| Value::Object(Map::new()))
@@ -164,25 +155,19 @@ fn object_of<'a>(
 }
 
 /// The objects in the list of a field.
-fn objects_at<'a>(
-    object: &'a Map<String, Value>,
-    name: &str,
-) -> impl Iterator<Item = &'a Map<String, Value>> {
+fn objects_at<'a>(object: &'a Map, name: &str) -> impl Iterator<Item = &'a Map> {
     let items = object.get(name).and_then(Value::as_array);
     items.into_iter().flatten().filter_map(Value::as_object)
 }
 
 /// The same to be changed. A missing list stays missing, while an index into a mutable tree would put null there.
-pub fn objects_in<'a>(
-    object: &'a mut Map<String, Value>,
-    name: &str,
-) -> impl Iterator<Item = &'a mut Map<String, Value>> {
+pub fn objects_in<'a>(object: &'a mut Map, name: &str) -> impl Iterator<Item = &'a mut Map> {
     let items = object.get_mut(name).and_then(Value::as_array_mut);
     items.into_iter().flatten().filter_map(Value::as_object_mut)
 }
 
 /// The text in a field; empty if the field is missing or has another type.
-fn text_at<'a>(object: &'a Map<String, Value>, name: &str) -> &'a str {
+fn text_at<'a>(object: &'a Map, name: &str) -> &'a str {
     object.get(name).and_then(Value::as_str).unwrap_or_default()
 }
 

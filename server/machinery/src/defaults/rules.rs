@@ -5,14 +5,14 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::{Map, Value, json};
 
 use crate::convert;
+use crate::json::{Map, Value, json};
 
 use super::image::default_pull_policy;
 use super::{object_at, object_in, object_of, objects_in, text_at};
 
-type Object = Map<String, Value>;
+type Object = Map;
 
 /// Changes an object.
 pub(super) type Rule = fn(&mut Object);
@@ -50,7 +50,7 @@ const CONTROLLER_UID: &str = "batch.kubernetes.io/controller-uid";
 /// Sets a field if it is missing.
 fn default(object: &mut Object, name: &str, value: impl FnOnce() -> Value) {
     if !object.contains_key(name) {
-        object.insert(name.to_owned(), value());
+        object.insert(name, value());
     }
 }
 
@@ -82,8 +82,8 @@ fn default_entries(object: &mut Object, from: &str, to: &str) {
 /// Upstream writes the kind and version of claims, as it did before 1.17.
 fn claim_templates(spec: &mut Object) {
     for template in objects_in(spec, "volumeClaimTemplates") {
-        template.insert("apiVersion".to_owned(), Value::from("v1"));
-        template.insert("kind".to_owned(), Value::from("PersistentVolumeClaim"));
+        template.insert("apiVersion", Value::from("v1"));
+        template.insert("kind", Value::from("PersistentVolumeClaim"));
     }
 }
 
@@ -138,7 +138,7 @@ fn labels_of_template(object: &mut Object) {
     if let (Some(labels), Some(metadata)) = (labels, object_of(object, "metadata"))
         && has_none(metadata, "labels")
     {
-        metadata.insert("labels".to_owned(), Value::Object(labels));
+        metadata.insert("labels", Value::Object(labels));
     }
 }
 
@@ -174,7 +174,7 @@ fn namespace(namespace: &mut Object) {
     if !name.is_empty()
         && let Some(labels) = object_of(metadata, "labels")
     {
-        labels.insert("kubernetes.io/metadata.name".to_owned(), Value::from(name));
+        labels.insert("kubernetes.io/metadata.name", Value::from(name));
     }
 }
 
@@ -182,16 +182,16 @@ fn namespace(namespace: &mut Object) {
 fn node_spec(spec: &mut Object) {
     let first = spec
         .get("podCIDRs")
-        .and_then(|ranges| ranges.get(0))
+        .and_then(|ranges| ranges.item(0))
         .cloned();
     match (text_at(spec, "podCIDR"), first) {
         ("", Some(Value::String(first))) if !first.is_empty() => {
-            spec.insert("podCIDR".to_owned(), Value::from(first));
+            spec.insert("podCIDR", Value::from(first));
         }
         ("", _) => {}
         (single, first) if first.as_ref().and_then(Value::as_str) != Some(single) => {
             let ranges = json!([single]);
-            spec.insert("podCIDRs".to_owned(), ranges);
+            spec.insert("podCIDRs", ranges);
         }
         _ => {}
     }
@@ -212,7 +212,7 @@ fn pod(pod: &mut Object) {
         .get("terminationGracePeriodSeconds")
         .and_then(Value::as_i64);
     if grace.is_some_and(|seconds| seconds < 0) {
-        spec.insert("terminationGracePeriodSeconds".to_owned(), Value::from(1));
+        spec.insert("terminationGracePeriodSeconds", Value::from(1));
     }
     let is_on_host = spec.get("hostNetwork") == Some(&Value::Bool(true));
     for list in ["containers", "initContainers"] {
@@ -234,7 +234,7 @@ fn host_port(port: &mut Object) {
         .and_then(Value::as_i64)
         .is_some_and(|port| port != 0);
     if let (false, Some(inside)) = (is_open, port.get("containerPort").cloned()) {
-        port.insert("hostPort".to_owned(), inside);
+        port.insert("hostPort", inside);
     }
 }
 
@@ -247,8 +247,8 @@ fn pod_spec(spec: &mut Object) {
     };
     if !name.is_empty() {
         let name = Value::from(name);
-        spec.insert(deprecated.to_owned(), name.clone());
-        spec.insert("serviceAccountName".to_owned(), name);
+        spec.insert(deprecated, name.clone());
+        spec.insert("serviceAccountName", name);
     }
 }
 
@@ -260,11 +260,11 @@ fn pod_status(status: &mut Object) {
         .map(|first| text_at(first, "ip").to_owned());
     match (single.as_str(), first) {
         ("", Some(first)) => {
-            status.insert("podIP".to_owned(), Value::from(first));
+            status.insert("podIP", Value::from(first));
         }
         ("", None) => {}
         (single, first) if first.as_deref() != Some(single) => {
-            status.insert("podIPs".to_owned(), json!([{ "ip": single }]));
+            status.insert("podIPs", json!([{ "ip": single }]));
         }
         _ => {}
     }
@@ -274,7 +274,7 @@ fn replication_controller(controller: &mut Object) {
     if let (Some(labels), Some(spec)) = (template_labels(controller), object_in(controller, "spec"))
         && has_none(spec, "selector")
     {
-        spec.insert("selector".to_owned(), Value::Object(labels));
+        spec.insert("selector", Value::Object(labels));
     }
     labels_of_template(controller);
 }
@@ -311,7 +311,7 @@ fn service_port(port: &mut Object) {
     let target = port.get("targetPort");
     let is_missing = target.is_none_or(|target| target == &json!(0) || target == "");
     if let (true, Some(number)) = (is_missing, port.get("port").cloned()) {
-        port.insert("targetPort".to_owned(), number);
+        port.insert("targetPort", number);
     }
 }
 
@@ -325,7 +325,7 @@ fn service_spec(spec: &mut Object) {
 /// A volume of no type is an empty directory.
 fn volume(volume: &mut Object) {
     if volume.keys().all(|name| name == "name") {
-        volume.insert("emptyDir".to_owned(), json!({}));
+        volume.insert("emptyDir", json!({}));
     }
 }
 
@@ -334,10 +334,10 @@ fn custom_kind(object: &mut Object) {
     if let Some(names) = object_in(object, "spec").and_then(|spec| object_in(spec, "names")) {
         let kind = text_at(names, "kind").to_owned();
         if text_at(names, "singular").is_empty() && !kind.is_empty() {
-            names.insert("singular".to_owned(), Value::from(kind.to_lowercase()));
+            names.insert("singular", Value::from(kind.to_lowercase()));
         }
         if text_at(names, "listKind").is_empty() && !kind.is_empty() {
-            names.insert("listKind".to_owned(), Value::from(format!("{kind}List")));
+            names.insert("listKind", Value::from(format!("{kind}List")));
         }
     }
     let stored = object_at(object, "spec").and_then(|spec| {
@@ -348,6 +348,6 @@ fn custom_kind(object: &mut Object) {
     if let (Some(stored), Some(status)) = (stored, object_of(object, "status"))
         && has_none(status, "storedVersions")
     {
-        status.insert("storedVersions".to_owned(), Value::Array(vec![stored]));
+        status.insert("storedVersions", Value::Array(vec![stored]));
     }
 }

@@ -4,9 +4,9 @@ use std::collections::{HashMap, HashSet};
 use std::sync::LazyLock;
 
 use serde::Deserialize;
-use serde_json::{Map, Value};
 
 use super::rules::{self, Rule};
+use crate::json::{Map, Text, Value};
 use crate::schema::{Definition, Format, Schema, Schemas, Shape};
 
 /// Rows of defaults.
@@ -29,14 +29,14 @@ struct RowText {
     at: Vec<String>,
     #[serde(default)]
     when: WhenText,
-    set: Map<String, Value>,
+    set: Map,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct WhenText {
     #[serde(default)]
-    is: Map<String, Value>,
+    is: Map,
     #[serde(default)]
     has: Vec<String>,
     #[serde(default)]
@@ -60,11 +60,11 @@ struct FormText {
     #[serde(default)]
     objects: Vec<String>,
     #[serde(default)]
-    zeros: Map<String, Value>,
+    zeros: Map,
 }
 
 /// Names of fields, from the outermost on.
-type Path = Vec<Box<str>>;
+type Path = Vec<Text>;
 
 fn path(text: &str) -> Path {
     text.split('.').map(Into::into).collect()
@@ -79,19 +79,19 @@ struct Place {
 }
 
 impl Place {
-    fn value<'a>(&self, object: &'a Map<String, Value>) -> Option<&'a Value> {
+    fn value<'a>(&self, object: &'a Map) -> Option<&'a Value> {
         let (last, above) = self.path.split_last()?;
         let mut object = object;
         for name in above {
             object = super::object_at(object, name)?;
         }
         object
-            .get(&**last)
+            .get(last)
             .filter(|value| !(self.is_missing_if_empty && is_empty(value)))
     }
 
     /// Sets the field if it is missing, unless a value on the way to it is not an object.
-    fn set(&self, object: &mut Map<String, Value>, value: &Value) {
+    fn set(&self, object: &mut Map, value: &Value) {
         let Some((last, above)) = self.path.split_last() else {
             return;
         };
@@ -105,7 +105,7 @@ impl Place {
             };
             object = next;
         }
-        object.insert((**last).to_owned(), value.clone());
+        object.insert(&**last, value.clone());
     }
 }
 
@@ -119,7 +119,7 @@ struct Row {
 }
 
 impl Row {
-    fn apply(&self, object: &mut Map<String, Value>) {
+    fn apply(&self, object: &mut Map) {
         let is_one_of = |(place, values): &(Place, Vec<Value>)| {
             place
                 .value(object)
@@ -158,12 +158,12 @@ pub(super) struct Plan {
     /// Whether amounts in its maps keep parts that are smaller than a thousandth.
     pub(super) is_unrounded: bool,
     /// Fields that are added, each with its value.
-    added: Vec<(Box<str>, Value)>,
+    added: Vec<(Text, Value)>,
 }
 
 impl Plan {
     /// Carries out the plan, in the order that [`super`] describes. Null counts as missing, as for pointers in Go.
-    pub(super) fn apply(&self, object: &mut Map<String, Value>, has_defaults: bool) {
+    pub(super) fn apply(&self, object: &mut Map, has_defaults: bool) {
         object.retain(|name, value| {
             let is_dropped = is_empty(value) && self.dropped.contains(name.as_str());
             !is_dropped && !value.is_null()
@@ -177,8 +177,8 @@ impl Plan {
             }
         }
         for (name, value) in &self.added {
-            if !object.contains_key(&**name) {
-                object.insert((**name).to_owned(), value.clone());
+            if !object.contains_key(name) {
+                object.insert(&**name, value.clone());
             }
         }
     }
@@ -330,7 +330,7 @@ fn compile(
     forms: &HashMap<Definition, &FormText>,
     schemas: &Schemas,
 ) -> Row {
-    let place = |text: &String| {
+    let place = |text: &str| {
         let path = path(text);
         let (owner, field) = resolve(schemas, definition, &path);
         let is_kept = path.last().is_some_and(|last| {
@@ -351,8 +351,8 @@ fn compile(
             .iter()
             .map(|(text, value)| (place(text), values(value)))
             .collect(),
-        has: row.when.has.iter().map(place).collect(),
-        lacks: row.when.lacks.iter().map(place).collect(),
+        has: row.when.has.iter().map(|text| place(text)).collect(),
+        lacks: row.when.lacks.iter().map(|text| place(text)).collect(),
         set: row
             .set
             .iter()
@@ -365,7 +365,7 @@ fn compile(
 fn resolve<'a>(
     schemas: &'a Schemas,
     definition: Definition,
-    path: &[Box<str>],
+    path: &[Text],
 ) -> (Option<Definition>, Option<&'a Schema>) {
     let mut owner = Some(definition);
     let mut field = None;
@@ -416,13 +416,14 @@ mod tests {
         for row in defaults().defaults {
             for name in &row.at {
                 let definition = schemas.short(name).unwrap();
-                let conditions = row
-                    .when
-                    .is
-                    .keys()
-                    .chain(&row.when.has)
-                    .chain(&row.when.lacks);
-                for text in row.set.keys().chain(conditions) {
+                let conditions = row.when.is.keys().map(|name| name.as_str()).chain(
+                    row.when
+                        .has
+                        .iter()
+                        .chain(&row.when.lacks)
+                        .map(String::as_str),
+                );
+                for text in row.set.keys().map(|name| name.as_str()).chain(conditions) {
                     let (_, field) = resolve(schemas, definition, &path(text));
                     assert!(field.is_some(), "{name} {text}");
                 }
@@ -440,7 +441,8 @@ mod tests {
                 .kept
                 .iter()
                 .chain(&form.objects)
-                .chain(form.zeros.keys());
+                .map(String::as_str)
+                .chain(form.zeros.keys().map(|name| name.as_str()));
             for field in fields {
                 assert!(schemas.field(definition, field).is_some(), "{name} {field}");
             }

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
-use serde_json::json;
 
 use super::*;
+use crate::json::json;
 use crate::schema;
 
 #[derive(Deserialize)]
@@ -22,7 +22,7 @@ fn cases() -> Vec<Case> {
 fn kind(group: &str, version: &str, name: &str) -> Kind {
     let row =
         json!({ "group": group, "version": version, "kind": name, "plural": name.to_lowercase() });
-    let mut kind: Kind = serde_json::from_value(row).unwrap();
+    let mut kind = Kind::deserialize(&row).unwrap();
     kind.schema = Schemas::builtin().of_kind(group, version, name);
     kind
 }

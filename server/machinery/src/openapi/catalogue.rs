@@ -3,10 +3,9 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::LazyLock;
 
-use serde_json::{Map, Value, json};
-
 use super::custom::{Form, TypeMeta, Writer, name_of};
 use super::version_2;
+use crate::json::{Map, Text, Value, json};
 use crate::kind::Kind;
 use crate::schema;
 
@@ -27,7 +26,7 @@ const COMMON: [&str; 7] = [
 /// Definitions by name.
 #[derive(Clone, Default)]
 pub(super) struct Catalogue {
-    documents: Map<String, Value>,
+    documents: Map,
     /// By group, version and kind.
     names: HashMap<(String, String, String), String>,
 }
@@ -37,7 +36,7 @@ impl Catalogue {
     pub(super) fn builtin() -> Self {
         let mut catalogue = Self::default();
         for (name, document) in schema::documents() {
-            catalogue.add(name, document);
+            catalogue.add(name.into(), document);
         }
         catalogue
     }
@@ -49,7 +48,7 @@ impl Catalogue {
             let references = COMMON.map(|name| json!({ "$ref": format!("{PLACE}{name}") }));
             let mut common = Catalogue::default();
             for (name, document) in all.reached_from(references.iter()) {
-                common.add(name, document);
+                common.add(name.into(), document);
             }
             common
         });
@@ -91,10 +90,7 @@ impl Catalogue {
     }
 
     /// All definitions that some trees refer to, directly or through other definitions.
-    pub(super) fn reached_from<'a>(
-        &'a self,
-        trees: impl Iterator<Item = &'a Value>,
-    ) -> Map<String, Value> {
+    pub(super) fn reached_from<'a>(&'a self, trees: impl Iterator<Item = &'a Value>) -> Map {
         let mut names = BTreeSet::new();
         let mut open: Vec<&Value> = trees.collect();
         while let Some(value) = open.pop() {
@@ -115,7 +111,7 @@ impl Catalogue {
                 _ => {}
             }
         }
-        let copy = |name: &String| Some((name.clone(), self.documents.get(name)?.clone()));
+        let copy = |name: &Text| Some((name.clone(), self.documents.get(name)?.clone()));
         names.into_iter().filter_map(copy).collect()
     }
 }

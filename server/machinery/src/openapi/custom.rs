@@ -1,7 +1,6 @@
 //! Definitions of custom kinds, made from the schemas that people wrote.
 
-use serde_json::{Map, Value, json};
-
+use crate::json::{Map, Value, json};
 use crate::kind::Kind;
 
 const META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.";
@@ -93,7 +92,7 @@ impl Writer<'_> {
         // Without a schema, nothing may be listed: clients would take that as all there is.
         if schema.is_empty() || (is_open && self.form == Form::Version2) {
             schema = Map::new();
-            schema.insert("type".to_owned(), json!("object"));
+            schema.insert("type", json!("object"));
         } else {
             self.refine(&mut schema, false);
             self.add_meta(
@@ -148,21 +147,21 @@ impl Writer<'_> {
         }
     }
 
-    fn add_meta(&self, schema: &mut Map<String, Value>, api_version: Value, kind: Value) {
+    fn add_meta(&self, schema: &mut Map, api_version: Value, kind: Value) {
         let description = format!("Standard object's metadata. {CONVENTIONS}#metadata");
         let metadata = self.metadata("ObjectMeta", &description);
         let properties = schema.entry("properties").or_insert_with(|| json!({}));
         if let Value::Object(properties) = properties {
-            properties.insert("apiVersion".to_owned(), api_version);
-            properties.insert("kind".to_owned(), kind);
-            properties.insert("metadata".to_owned(), metadata);
+            properties.insert("apiVersion", api_version);
+            properties.insert("kind", kind);
+            properties.insert("metadata", metadata);
         }
     }
 
     /// Rewrites a schema as upstream publishes it. `is_restriction` is whether it only restricts a value.
     ///
     /// Schemas are no deeper than what [`crate::decode`] accepts.
-    fn refine(&self, schema: &mut Map<String, Value>, is_restriction: bool) {
+    fn refine(&self, schema: &mut Map, is_restriction: bool) {
         schema.retain(|word, value| WORDS.contains(&word.as_str()) && says_something(word, value));
         match self.form {
             Form::Version2 => simplify(schema),
@@ -201,7 +200,7 @@ impl Writer<'_> {
     }
 
     /// An object in an object has the same fields as any object, and must say what it is.
-    fn add_embedded(&self, schema: &mut Map<String, Value>) {
+    fn add_embedded(&self, schema: &mut Map) {
         let api_version = format!(
             "apiVersion defines the versioned schema of this representation of an object. {CONVENTIONS}#resources"
         );
@@ -232,27 +231,29 @@ fn says_something(word: &str, value: &Value) -> bool {
 }
 
 /// A number or text names its types, for clients that do not know the word for it.
-fn name_types(schema: &mut Map<String, Value>) {
+fn name_types(schema: &mut Map) {
     if schema.get(INT_OR_STRING) != Some(&Value::Bool(true)) {
         return;
     }
     let types = json!([{ "type": "integer" }, { "type": "string" }]);
-    let first = schema.get("allOf").and_then(|all| all.get(0)?.get("anyOf"));
+    let first = schema
+        .get("allOf")
+        .and_then(|all| all.item(0)?.get("anyOf"));
     if first == Some(&types) || schema.get("anyOf") == Some(&types) {
         return;
     }
     if !schema.contains_key("anyOf") {
-        schema.insert("anyOf".to_owned(), types);
+        schema.insert("anyOf", types);
     } else if let Value::Array(all) = schema.entry("allOf").or_insert_with(|| json!([])) {
         all.insert(0, json!({ "anyOf": types }));
     }
 }
 
 /// Leaves out what version 2 does not have, and what kubectl misunderstands there.
-fn simplify(schema: &mut Map<String, Value>) {
-    let mut remove = |words: &[&str]| words.iter().for_each(|word| drop(schema.remove(*word)));
+fn simplify(schema: &mut Map) {
+    let mut remove = |words: &[&str]| words.iter().for_each(|word| drop(schema.remove(word)));
     remove(&["allOf", "anyOf", "oneOf", "not"]);
-    let is = |schema: &Map<String, Value>, word: &str| schema.get(word) == Some(&Value::Bool(true));
+    let is = |schema: &Map, word: &str| schema.get(word) == Some(&Value::Bool(true));
     if is(schema, "nullable") {
         for word in ["type", "nullable", "items", "properties"] {
             schema.remove(word);
@@ -274,7 +275,7 @@ fn simplify(schema: &mut Map<String, Value>) {
         .into_iter()
         .flatten()
         .filter(|(_, property)| may_be_null(property))
-        .map(|(name, _)| name.clone())
+        .map(|(name, _)| name.to_string())
         .collect();
     let are_all_nullable = schema.get("additionalProperties").is_some_and(may_be_null);
     if let Some(Value::Array(required)) = schema.get_mut("required") {

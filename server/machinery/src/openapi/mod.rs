@@ -14,8 +14,7 @@ mod yaml;
 
 use std::collections::HashMap;
 
-use serde_json::{Map, Value, json};
-
+use crate::json::{Map, Value, json};
 use crate::kind::{Kind, Kinds};
 use catalogue::Catalogue;
 use custom::Form;
@@ -79,7 +78,7 @@ fn groups(kinds: &Kinds) -> Vec<Vec<&Kind>> {
 
 /// `/openapi/v3`: the address of each document, which has the document's hash in it.
 pub fn index(documents: &[(String, String)]) -> Value {
-    let paths: Map<String, Value> = documents
+    let paths: Map = documents
         .iter()
         .map(|(name, hash)| {
             let url = format!("/openapi/v3/{name}?hash={hash}");
@@ -123,7 +122,7 @@ fn paths<'a>(
     kinds: impl Iterator<Item = &'a Kind>,
     write: impl Fn(&Operation) -> Value,
     parameters: impl Fn(&Operation) -> Value,
-) -> Map<String, Value> {
+) -> Map {
     let mut paths = Map::new();
     let operations = kinds.flat_map(|kind| operations::of_kind(catalogue, kind));
     for operation in operations {

@@ -1,8 +1,7 @@
 //! The requests that a kind supports: its verbs as operations on paths, with what goes in and out, for all formats.
 
-use serde_json::{Value, json};
-
 use super::catalogue::Catalogue;
+use crate::json::{Value, json};
 use crate::kind::{Kind, Subresource};
 use crate::schema::Schemas;
 

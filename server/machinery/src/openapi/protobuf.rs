@@ -3,10 +3,9 @@
 //! The tables have what [`super::version_2`] writes and what schemas may have. Extensions, defaults and the like are
 //! YAML there, which `yaml` writes.
 
-use serde_json::{Map, Value};
-
 use super::yaml;
 use crate::encode::protobuf::{bytes, varint};
+use crate::json::{Map, Value};
 
 /// A field: its number, its name in JSON, and what it is in protobuf.
 type Field = (u32, &'static str, How);
@@ -177,7 +176,7 @@ fn message(fields: &[Field], value: &Value, out: &mut Vec<u8>) {
             {
                 named(*number, name, *how, value, out);
             }
-        } else if let Some(value) = values.get(*name) {
+        } else if let Some(value) = values.get(name) {
             write(*number, *how, value, out);
         }
     }

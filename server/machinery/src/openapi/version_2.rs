@@ -2,11 +2,10 @@
 
 use std::collections::HashSet;
 
-use serde_json::{Map, Value, json};
-
 use super::catalogue::{self, Catalogue};
 use super::custom;
 use super::operations::{Operation, PRETTY};
+use crate::json::{Map, Value, json};
 use crate::kind::Kinds;
 
 /// Where the document has its definitions.
@@ -25,7 +24,7 @@ pub(super) fn document(catalogue: &Catalogue, kinds: &Kinds) -> Value {
     });
     let names: HashSet<String> = names.collect();
     for (name, definition) in &mut definitions {
-        if !names.contains(name) {
+        if !names.contains(name.as_str()) {
             simplify(definition);
         }
     }
@@ -61,22 +60,22 @@ fn simplify(tree: &mut Value) {
     }
 }
 
-fn simplify_one(fields: &mut Map<String, Value>) {
+fn simplify_one(fields: &mut Map) {
     let choice = fields.get("allOf").and_then(Value::as_array);
     let only = choice.filter(|all| all.len() == 1);
     if let Some(reference) = only.and_then(|all| all[0].get("$ref")).cloned() {
         fields.remove("allOf");
-        fields.insert("$ref".to_owned(), reference);
+        fields.insert("$ref", reference);
     }
     let reference = fields.get("$ref").and_then(Value::as_str);
     if let Some(name) = reference.and_then(|reference| reference.strip_prefix(catalogue::PLACE)) {
         let reference = format!("{PLACE}{name}");
-        fields.insert("$ref".to_owned(), reference.into());
+        fields.insert("$ref", reference.into());
     }
     // Amounts and the like, which may be numbers, are text here as they are upstream.
     if fields.get("oneOf").is_some_and(Value::is_array) {
         fields.remove("oneOf");
-        fields.insert("type".to_owned(), json!("string"));
+        fields.insert("type", json!("string"));
     }
 }
 
@@ -90,7 +89,7 @@ fn operation(operation: &Operation) -> Value {
         let response = json!({ "description": description, "schema": answer });
         responses.insert(code.to_string(), response);
     }
-    responses.insert("401".to_owned(), json!({ "description": "Unauthorized" }));
+    responses.insert("401", json!({ "description": "Unauthorized" }));
     let produces: &[&str] = match (&operation.answer, operation.is_watchable) {
         (None, _) => &["*/*"],
         (_, false) => &["application/json"],

@@ -1,9 +1,8 @@
 //! Operations as OpenAPI v3 writes them: one document for each group version, with the definitions that it needs.
 
-use serde_json::{Map, Value, json};
-
 use super::catalogue::{Catalogue, PLACE};
 use super::operations::{Operation, PRETTY};
+use crate::json::{Map, Value, json};
 use crate::kind::Kind;
 
 /// The document of a group version with these kinds.
@@ -34,7 +33,7 @@ fn operation(operation: &Operation) -> Value {
         None => json!({ "type": "string" }),
     };
     let mut content = Map::new();
-    let mut offer = |media: &str| content.insert(media.to_owned(), json!({ "schema": answer }));
+    let mut offer = |media: &str| content.insert(media, json!({ "schema": answer }));
     match operation.answer {
         Some(_) => offer("application/json"),
         None => offer("*/*"),
@@ -47,7 +46,7 @@ fn operation(operation: &Operation) -> Value {
         let response = json!({ "description": description, "content": content });
         responses.insert(code.to_string(), response);
     }
-    responses.insert("401".to_owned(), json!({ "description": "Unauthorized" }));
+    responses.insert("401", json!({ "description": "Unauthorized" }));
 
     let mut written = json!({
         "description": operation.description,
@@ -66,7 +65,7 @@ fn operation(operation: &Operation) -> Value {
     if let Some(body) = &operation.body {
         let schema = reference(&body.definition);
         let media = body.media.iter();
-        let content: Map<String, Value> = media
+        let content: Map = media
             .map(|media| ((*media).to_owned(), json!({ "schema": schema })))
             .collect();
         written["requestBody"] = json!({ "content": content });

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use serde_json::Value;
+use crate::json::Value;
 
 /// Words that are not text in YAML.
 const WORDS: [&str; 4] = ["true", "false", "null", "~"];
@@ -82,9 +82,8 @@ fn text(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
+    use crate::json::json;
 
     #[test]
     fn values_are_written_as_gos_library_does() {

@@ -3,8 +3,6 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use serde_json::Value;
-
 use super::entries::{Entries, Entry, Operation};
 use super::set::Set;
 use super::table::TABLE;
@@ -12,6 +10,7 @@ use super::typed::{MOST_TOLD, Type};
 use super::versions::Version;
 use super::walk::{Comparer, fields, merge, with_ways, without};
 use super::{Differences, Halt, UNOWNED, Writer};
+use crate::json::Value;
 use crate::schema::Schemas;
 use crate::status::{Reason, Status, escaped_as_go};
 use crate::{custom, decode};
@@ -247,7 +246,7 @@ fn note_last_applied(object: &mut Value, applied: &Value) {
         return;
     };
     let text = escaped_as_go(&format!("{applied}\n"));
-    annotations.insert(LAST_APPLIED.to_owned(), text.into());
+    annotations.insert(LAST_APPLIED, text.into());
     let sizes = annotations
         .iter()
         .map(|(name, text)| name.len() + text.as_str().map_or(0, str::len));

@@ -4,10 +4,10 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
-use serde_json::Value;
 
 use super::set::{Set, write_escaped};
 use super::text::{self, Cursor};
+use crate::json::Value;
 
 /// With more entries of updates than these, the oldest are joined.
 const MOST_UPDATES: usize = 10;
@@ -284,15 +284,8 @@ pub fn are_same(one: &str, other: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
-
-    /// A dependency could change this with the feature `preserve_order`. Then comparisons would find wrong differences.
-    #[test]
-    fn objects_have_their_fields_in_the_order_of_the_names() {
-        assert_eq!(json!({ "b": 1, "a": 2 }).to_string(), r#"{"a":2,"b":1}"#);
-    }
+    use crate::json::json;
 
     #[test]
     fn a_glance_sees_what_a_parser_sees_whatever_the_names_are() {
@@ -315,7 +308,7 @@ mod tests {
             .flat_map(|a| names.iter().flat_map(move |b| names.map(|c| [a, b, c])))
         {
             let key = format!("k:{}", json!({ "name": field }));
-            let fields = json!({ "f:a": { ".": {}, format!("f:{field}"): {}, key: { "f:b": {} } }, "f:z": {} });
+            let fields = json!({ "f:a": { ".": {}, (format!("f:{field}")): {}, key: { "f:b": {} } }, "f:z": {} });
             let entry = |manager: &str, operation| {
                 json!({
                     "manager": manager, "operation": operation, "apiVersion": "v1", "fieldsType": "FieldsV1", "fieldsV1": fields,

@@ -21,8 +21,6 @@ mod walk;
 use std::borrow::Cow;
 use std::sync::LazyLock;
 
-use serde_json::{Value, json};
-
 pub use self::entries::are_same;
 pub use self::scale::{from_scale, to_scale};
 pub use self::table::reset_metadata;
@@ -35,6 +33,7 @@ use self::table::TABLE;
 use self::versions::Version;
 use self::walk::{Changes, Comparer};
 use crate::defaults;
+use crate::json::{Value, json};
 use crate::kind::Kind;
 use crate::status::Status;
 

@@ -5,16 +5,16 @@ use std::fmt;
 
 use serde::de::{Error, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
-use serde_json::{Map, Value};
 
 use super::text::Cursor;
+use crate::json::{Map, Text, Value};
 
 /// The way from a value to one of its parts.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Step {
     pub(super) by: By,
     /// The name of a field; otherwise JSON.
-    pub(super) text: Box<str>,
+    pub(super) text: Text,
 }
 
 /// How a part is found.
@@ -27,7 +27,7 @@ pub(super) enum By {
 }
 
 impl Step {
-    pub(super) fn new(by: By, text: impl Into<Box<str>>) -> Self {
+    pub(super) fn new(by: By, text: impl Into<Text>) -> Self {
         Self {
             by,
             text: text.into(),
@@ -39,7 +39,7 @@ impl Step {
     }
 
     /// The keys of an item, or its value with an empty name.
-    fn parts(&self) -> Map<String, Value> {
+    fn parts(&self) -> Map {
         match (
             self.by,
             serde_json::from_str(&self.text).unwrap_or_default(),
@@ -371,8 +371,7 @@ impl Visitor<'_> for Name {
         if text.bytes().all(is_plain) && serde_json::from_str::<IgnoredAny>(text).is_ok() {
             return Ok(Self::Step(Step::new(by, text)));
         }
-        let mut value: Value = serde_json::from_str(text).map_err(E::custom)?;
-        value.sort_all_objects();
+        let value: Value = serde_json::from_str(text).map_err(E::custom)?;
         Ok(Self::Step(Step::new(by, value.to_string())))
     }
 }

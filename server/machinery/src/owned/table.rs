@@ -1,38 +1,38 @@
 //! Reads `data/owned.yaml`.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use serde::Deserialize;
-use serde_json::{Map, Value};
 
 use super::set::Set;
+use crate::json::{Map, Value};
 use crate::kind::Kind;
 use crate::schema::{Definition, Schemas};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct File {
-    reset: HashMap<String, Paths>,
+    reset: BTreeMap<String, Paths>,
     only: Paths,
-    definitions: HashMap<String, Facts>,
+    definitions: BTreeMap<String, Facts>,
 }
 
 /// By subresource.
-type Paths = HashMap<String, Vec<String>>;
+type Paths = BTreeMap<String, Vec<String>>;
 
 /// What the schema of a definition does not say.
 #[derive(Clone, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Facts {
-    pub(super) keys: Map<String, Value>,
+    pub(super) keys: Map,
     pub(super) nulls: Vec<String>,
     pub(super) granular: Vec<String>,
 }
 
 pub(super) struct Table {
-    reset: HashMap<String, HashMap<String, Set>>,
-    only: HashMap<String, Set>,
+    reset: BTreeMap<String, BTreeMap<String, Set>>,
+    only: BTreeMap<String, Set>,
     /// By the number of the definition.
     facts: Vec<Option<Facts>>,
     status: Set,
@@ -107,7 +107,7 @@ impl Table {
 }
 
 /// Puts back the metadata that a write to a subresource cannot change.
-pub fn reset_metadata(kind: &Kind, subresource: &str, old: &Value, new: &mut Map<String, Value>) {
+pub fn reset_metadata(kind: &Kind, subresource: &str, old: &Value, new: &mut Map) {
     let Some(old) = old.as_object().filter(|_| !subresource.is_empty()) else {
         return;
     };

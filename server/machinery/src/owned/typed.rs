@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-use serde_json::Value;
-
 use super::set::{By, Step, write_escaped};
 use super::table::{Facts, TABLE};
+use crate::json::Value;
 use crate::patch;
 use crate::schema::{Definition, Format, ListKind, Schema, Schemas, Shape};
 

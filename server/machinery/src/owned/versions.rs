@@ -2,11 +2,10 @@
 
 use std::borrow::Cow;
 
-use serde_json::Value;
-
 use super::typed::Type;
 use super::{Halt, Writer};
 use crate::custom::{self, Conversion};
+use crate::json::Value;
 use crate::kind::{Kind, Kinds};
 use crate::{convert, defaults};
 

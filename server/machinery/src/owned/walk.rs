@@ -3,10 +3,9 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-use serde_json::{Map, Value};
-
 use super::set::{Set, Step};
 use super::typed::{Form, Type};
+use crate::json::{Map, Text, Value, are_equal};
 
 fn items(value: Option<&Value>) -> &[Value] {
     value.and_then(Value::as_array).map_or(&[], Vec::as_slice)
@@ -186,6 +185,18 @@ impl Comparer {
                 after.or_else(|| implied(new)),
             );
             if before != after {
+                let is_plain = |side: Option<&Value>| {
+                    side.is_none_or(|one| one.is_string() || one.is_number() || one.is_boolean())
+                };
+                // Whatever the type is, such values have no parts. So the schema need not be asked.
+                if is_plain(before) && is_plain(after) {
+                    let set = if after.is_some() {
+                        &mut changes.written
+                    } else {
+                        &mut changes.removed
+                    };
+                    return set.push(|| Step::name(name), Set::ITSELF);
+                }
                 let below = self.compare_different(of.field(name).0, before, after);
                 changes.written.push(|| Step::name(name), below.written);
                 changes.removed.push(|| Step::name(name), below.removed);
@@ -200,6 +211,7 @@ impl Comparer {
         });
         loop {
             let order = match (before.peek(), after.peek()) {
+                (Some((one, _)), Some((other, _))) if are_equal(one, other) => Ordering::Equal,
                 (Some((one, _)), Some((other, _))) => one.cmp(other),
                 (Some(_), None) => Ordering::Less,
                 (None, _) => Ordering::Greater,
@@ -331,7 +343,7 @@ pub(super) fn without(of: Type<'_>, value: &Value, set: &Set) -> Value {
     let form = of.form(value);
     let left: Value = match (form, value) {
         (Form::ByFields, Value::Object(fields)) => {
-            let left = |(name, field): (&String, _)| {
+            let left = |(name, field): (&Text, _)| {
                 Some((
                     name.clone(),
                     rest(of.field(name).0, field, set.field(name))?,

@@ -3,9 +3,8 @@
 //! Liberties: an index below zero counts from the end, `add` and `replace` without a value write null, and a `test` for
 //! null holds where there is no such field. One thing is stricter: the empty path, the object as a whole, is refused.
 
-use serde_json::Value;
-
 use super::{MAX_DEPTH, cannot_unmarshal, inapplicable, is_deeper};
+use crate::json::Value;
 use crate::status::{Reason, Status};
 
 /// Most operations that a patch may have.
@@ -190,7 +189,7 @@ fn add(root: &mut Value, path: &[String], value: Value, spent: &mut Spent) -> Op
     let (container, last) = container(root, path)?;
     match container {
         Value::Object(fields) => {
-            fields.insert(last.to_owned(), value);
+            fields.insert(last, value);
         }
         Value::Array(items) => {
             let place = match last {
@@ -236,9 +235,8 @@ fn check_depth(path: &[String], value: &Value) -> Option<()> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
+    use crate::json::json;
 
     #[track_caller]
     fn patched(object: Value, patch: Value, expected: Value) {

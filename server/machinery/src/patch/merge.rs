@@ -1,8 +1,7 @@
 //! Merge patch, RFC 7396: maps are merged, null removes, everything else replaces.
 
-use serde_json::{Map, Value};
-
 use super::cannot_unmarshal;
+use crate::json::{Map, Value};
 use crate::status::Status;
 
 /// Applies a merge patch. It must be a map: the RFC allows other values, but they would replace the whole object.
@@ -21,7 +20,7 @@ pub(super) fn apply(object: &Value, patch: &Value) -> Result<Value, Status> {
     }
 }
 
-fn merge(target: &mut Value, patch: &Map<String, Value>) {
+fn merge(target: &mut Value, patch: &Map) {
     if !target.is_object() {
         *target = Value::Object(Map::new());
     }
@@ -45,9 +44,8 @@ fn merge(target: &mut Value, patch: &Map<String, Value>) {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
+    use crate::json::json;
 
     #[test]
     fn the_merge_follows_the_examples_of_the_rfc() {

@@ -4,8 +4,7 @@ mod json;
 mod merge;
 mod strategic;
 
-use serde_json::Value;
-
+use crate::json::Value;
 use crate::schema::{Definition, Schemas};
 use crate::status::{Reason, Status};
 
@@ -92,9 +91,8 @@ fn cannot_unmarshal(value: &Value, go_type: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
+    use crate::json::json;
 
     const TYPES: [PatchType; 3] = [PatchType::Json, PatchType::Merge, PatchType::Strategic];
 

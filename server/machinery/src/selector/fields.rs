@@ -2,9 +2,8 @@
 
 use std::fmt::{self, Write as _};
 
-use serde_json::Value;
-
 use super::{MOST_TERMS, too_many_terms};
+use crate::json::Value;
 use crate::kind::Kind;
 use crate::schema::{Schemas, Shape};
 use crate::status::Status;
@@ -133,8 +132,7 @@ impl Term {
 }
 
 fn at<'a>(object: &'a Value, path: &Path) -> Option<&'a Value> {
-    path.iter()
-        .try_fold(object, |value, name| value.get(&**name))
+    path.iter().try_fold(object, |value, name| value.get(name))
 }
 
 /// Whether a value, printed, is this text.
@@ -296,9 +294,8 @@ fn absent(kind: &Kind, field: &str) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
+    use crate::json::json;
     use crate::kind::Kinds;
 
     /// A kind as served, that can be selected by other fields than it is now.

@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use serde_json::{Map, Value};
-
 use super::syntax::{key_faults, value_faults};
 use super::{MOST_TERMS, too_many_terms};
+use crate::json::{Map, Value};
 use crate::status::{Fault, FieldError, Status};
 
 /// A label selector: requirements that must all hold. The default selects everything.
@@ -188,9 +187,9 @@ impl Requirement {
         }
     }
 
-    fn holds(&self, labels: Option<&Map<String, Value>>) -> bool {
+    fn holds(&self, labels: Option<&Map>) -> bool {
         let value = labels
-            .and_then(|labels| labels.get(&*self.key))
+            .and_then(|labels| labels.get(&self.key))
             .map(|value| value.as_str().unwrap_or_default());
         let is_listed = |value: &str| {
             let place = self.values.binary_search_by(|one| (**one).cmp(value));
@@ -393,9 +392,8 @@ fn is_identifier(token: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
+    use crate::json::json;
 
     #[track_caller]
     fn matches(selector: &str, labels: &Value) -> bool {

@@ -4,8 +4,7 @@ pub mod fields;
 pub mod labels;
 mod syntax;
 
-use serde_json::Value;
-
+use crate::json::Value;
 use crate::kind::Kind;
 use crate::status::Status;
 use fields::Fields;
@@ -71,9 +70,8 @@ impl Selector {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
+    use crate::json::json;
     use crate::kind::Kinds;
 
     #[test]

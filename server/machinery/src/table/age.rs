@@ -1,5 +1,7 @@
 //! Times as people say them: how long ago something was, as Kubernetes shortens it.
 
+use crate::time::{days, days_of};
+
 const MINUTE: i64 = 60;
 const HOUR: i64 = 60 * MINUTE;
 const DAY: i64 = 24 * HOUR;
@@ -18,7 +20,7 @@ pub(super) fn since(time: &str, now: i64) -> String {
 
 /// Whether it is 1 January of the year 1, which Go has if no time was set.
 fn is_zero(time: i64) -> bool {
-    time == days_from_civil(1, 1, 1) * DAY
+    time == days(1, 1, 1) * DAY
 }
 
 /// Seconds since 1970 of a time in RFC 3339; parts of a second do not count.
@@ -35,12 +37,12 @@ pub fn seconds(time: &str) -> Option<i64> {
     }
     let year = number(&fixed[..4])?;
     let month = number(&fixed[5..7]).filter(|month| (1..=12).contains(month))?;
-    let day = number(&fixed[8..10]).filter(|day| (1..=days_of(year, month)).contains(day))?;
+    let day = number(&fixed[8..10]).filter(|day| (1..=days_of(month, year)).contains(day))?;
     let hour = number(&fixed[11..13]).filter(|hour| *hour < 24)?;
     let minute = number(&fixed[14..16]).filter(|minute| *minute < 60)?;
     let second = number(&fixed[17..]).filter(|second| *second <= 60)?;
     let offset = offset(without_fraction(rest)?)?;
-    Some(days_from_civil(year, month, day) * DAY + hour * HOUR + minute * MINUTE + second - offset)
+    Some(days(year, month, day) * DAY + hour * HOUR + minute * MINUTE + second - offset)
 }
 
 /// What is left after parts of a second, if there are any.
@@ -72,27 +74,6 @@ fn number(digits: &[u8]) -> Option<i64> {
             .is_ascii_digit()
             .then(|| sum * 10 + i64::from(digit - b'0'))
     })
-}
-
-fn days_of(year: i64, month: i64) -> i64 {
-    let is_leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
-    match month {
-        2 if is_leap => 29,
-        2 => 28,
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    }
-}
-
-/// Days since 1970 of a date. Years are counted from March, so that the leap day comes last.
-fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
-    let year = if month <= 2 { year - 1 } else { year };
-    let era = year.div_euclid(400);
-    let year_of_era = year.rem_euclid(400);
-    let month_from_march = (month + 9) % 12;
-    let day_of_year = (153 * month_from_march + 2) / 5 + day - 1;
-    let day_of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year;
-    era * 146_097 + day_of_era - 719_468
 }
 
 /// A span of seconds as Kubernetes writes it: never more than two units, and the second only while it matters.

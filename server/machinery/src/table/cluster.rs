@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
-
 use super::expression::Call;
 use super::functions::{amount, condition_with_reason};
-use super::tree::{condition, is_empty, is_true, items, sorted_fields, text};
+use super::tree::{condition, fields, is_empty, is_true, items, text};
+use crate::json::{Text, Value};
 
 /// `Ready`, `NotReady,SchedulingDisabled` and the like.
 pub(super) fn node_status(call: &Call<'_>) -> Option<Value> {
@@ -32,7 +31,7 @@ pub(super) fn node_status(call: &Call<'_>) -> Option<Value> {
 /// The roles that labels give a node.
 pub(super) fn node_roles(call: &Call<'_>) -> Option<Value> {
     let labels = call.object()["metadata"]["labels"].as_object()?;
-    let role = |(name, value): (&String, &Value)| match name.as_str() {
+    let role = |(name, value): (&Text, &Value)| match name.as_str() {
         "kubernetes.io/role" => Some(text(value).to_owned()),
         name => name
             .strip_prefix("node-role.kubernetes.io/")
@@ -64,7 +63,7 @@ pub(super) fn node_kernel(call: &Call<'_>) -> Option<Value> {
 pub(super) fn quota(call: &Call<'_>) -> Option<Value> {
     let wants_limits = call.words().next() == Some("limits");
     let status = &call.object()["status"];
-    let lines = sorted_fields(&status["hard"]).into_iter();
+    let lines = fields(&status["hard"]);
     let lines = lines
         .filter(|(resource, _)| resource.starts_with("limits.") == wants_limits)
         .map(|(resource, bound)| {

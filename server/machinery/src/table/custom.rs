@@ -1,12 +1,11 @@
 //! Columns that custom kinds bring with them: `additionalPrinterColumns`.
 
-use serde_json::{Value, json};
-
 use super::age;
 use super::layout::LAYOUTS;
 use super::path::Path;
 use super::tree::{items, number, printed, text};
 use super::{Cells, Column};
+use crate::json::{Value, json};
 
 /// The columns of a custom kind: the name, and the `additionalPrinterColumns` of its version. If there are none: the
 /// name and the age.

@@ -2,11 +2,10 @@
 
 use std::cell::OnceCell;
 
-use serde_json::Value;
-
 use super::functions;
 use super::path::Path;
 use super::tree::{is_empty, number, text};
+use crate::json::Value;
 
 /// How a cell is made from an object.
 #[derive(Clone, Debug)]

@@ -1,11 +1,10 @@
 //! The functions that columns may use. Those here work for all kinds; functions for single kinds are in `pods`,
 //! `workloads`, `networks`, `storage` and `cluster`.
 
-use serde_json::Value;
-
 use super::expression::{Call, Function};
 use super::tree::{condition, first_few, has_condition, is_true, items, printed, size, text};
 use super::{age, cluster, networks, pods, selectors, storage, workloads};
+use crate::json::Value;
 
 /// A function by its name in columns.yaml.
 pub(super) fn named(name: &str) -> Option<Function> {

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use serde::Deserialize;
-use serde_json::{Map, Value, json};
 
 use super::expression::{Context, Expression};
 use super::{Cells, Column};
+use crate::json::{Map, Value, json};
 use crate::schema;
 
 /// The table that ships with the binary.
@@ -158,7 +158,7 @@ impl Layouts {
 }
 
 impl ColumnText {
-    fn read(&self, documents: &Map<String, Value>) -> Result<Column, String> {
+    fn read(&self, documents: &Map) -> Result<Column, String> {
         let otherwise = self
             .or
             .clone()
@@ -201,7 +201,7 @@ impl RowConditionText {
 }
 
 /// The description of a field. The name of its definition comes without the part that all such names begin with.
-fn described(field: &str, documents: &Map<String, Value>) -> Option<String> {
+fn described(field: &str, documents: &Map) -> Option<String> {
     let (definition, field) = field.rsplit_once('.')?;
     let package = match definition.starts_with("meta.") {
         true => "io.k8s.apimachinery.pkg.apis",

@@ -22,13 +22,12 @@ mod workloads;
 
 use std::cell::OnceCell;
 
-use serde_json::{Map, Value, json};
-
 pub use self::age::seconds;
 pub use self::custom::custom_columns;
 use self::expression::{Context, Expression, List};
 use self::layout::{Layout, RowCondition, layout_of};
 use self::path::Path;
+use crate::json::{Map, Value, json};
 use crate::kind::Kind;
 
 /// What goes into `object` of each row.
@@ -160,12 +159,12 @@ fn one(
 #[must_use]
 pub fn partial(object: &Value) -> Value {
     let mut partial = Map::new();
-    partial.insert("kind".to_owned(), "PartialObjectMetadata".into());
-    partial.insert("apiVersion".to_owned(), "meta.k8s.io/v1".into());
+    partial.insert("kind", "PartialObjectMetadata".into());
+    partial.insert("apiVersion", "meta.k8s.io/v1".into());
     // Built by hand, because this is most of the work for a row, and `json!` would use a serializer.
     let metadata = object.get("metadata").cloned();
     let metadata = metadata.unwrap_or_else(|| Value::Object(Map::new()));
-    partial.insert("metadata".to_owned(), metadata);
+    partial.insert("metadata", metadata);
     Value::Object(partial)
 }
 
@@ -181,20 +180,20 @@ pub fn partial_list(objects: &[Value], metadata: Value) -> Value {
 
 fn whole(columns: &[Column], rows: Vec<Value>, has_columns: bool, metadata: Value) -> Value {
     let mut table = Map::new();
-    table.insert("kind".to_owned(), "Table".into());
-    table.insert("apiVersion".to_owned(), "meta.k8s.io/v1".into());
-    table.insert("metadata".to_owned(), metadata);
+    table.insert("kind", "Table".into());
+    table.insert("apiVersion", "meta.k8s.io/v1".into());
+    table.insert("metadata", metadata);
     if has_columns {
         let definitions = columns.iter().map(Column::definition).collect();
-        table.insert("columnDefinitions".to_owned(), definitions);
+        table.insert("columnDefinitions", definitions);
     }
-    table.insert("rows".to_owned(), Value::Array(rows));
+    table.insert("rows", Value::Array(rows));
     Value::Object(table)
 }
 
 fn row(cells: Vec<Value>, object: &Value, include: Include) -> Value {
     let mut row = Map::new();
-    row.insert("cells".to_owned(), Value::Array(cells));
+    row.insert("cells", Value::Array(cells));
     let object = match include {
         Include::Metadata => Some(partial(object)),
         Include::Object => Some(object.clone()),

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
-
 use super::expression::Call;
 use super::tree::{first_few, items, number, printed, text};
+use crate::json::Value;
 
 /// `80/TCP,443:30443/TCP`.
 pub(super) fn service_ports(call: &Call<'_>) -> Option<Value> {

@@ -1,7 +1,7 @@
 //! Paths into objects, the part of JSONPath that columns are written in: `.a.b`, `['a']`, `[0]`, `[-1]`, `[*]` and
 //! `[?(@.type=="Ready")]`. Clients define paths for custom kinds, so any text may come in here.
 
-use serde_json::Value;
+use crate::json::Value;
 
 /// The most steps in a path. This also limits the recursion below.
 const MAX_STEPS: usize = 100;
@@ -289,7 +289,7 @@ impl Comparison {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use crate::json::json;
 
     fn all(path: &str, root: &Value) -> Value {
         let path = Path::parse(path).unwrap();

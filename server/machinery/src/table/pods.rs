@@ -2,11 +2,10 @@
 
 use std::collections::{HashMap, HashSet};
 
-use serde_json::Value;
-
 use super::age;
 use super::expression::Call;
 use super::tree::{condition, has_condition, is_true, items, number, text};
+use crate::json::Value;
 
 /// A summary of the states of a pod's containers.
 struct Summary {

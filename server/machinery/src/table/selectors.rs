@@ -1,13 +1,12 @@
 //! Labels and selectors as text.
 
-use serde_json::Value;
-
 use super::expression::Call;
-use super::tree::{items, printed, sorted_fields, text};
+use super::tree::{fields, items, printed, text};
+use crate::json::Value;
 
 /// Labels with `,` between them; `<none>` if there are none.
 pub(super) fn labels(call: &Call<'_>) -> Option<Value> {
-    let fields = sorted_fields(call.tree(0)).into_iter();
+    let fields = fields(call.tree(0));
     let mut lines: Vec<String> = fields
         .map(|(name, value)| format!("{name}={}", printed(value)))
         .collect();
@@ -23,7 +22,7 @@ pub(super) fn labels(call: &Call<'_>) -> Option<Value> {
 pub(super) fn selector(call: &Call<'_>) -> Option<Value> {
     let selector = call.value(0)?;
     let mut requirements: Vec<(&str, String)> = Vec::new();
-    for (name, value) in sorted_fields(&selector["matchLabels"]) {
+    for (name, value) in fields(&selector["matchLabels"]) {
         requirements.push((name.as_str(), format!("{name}={}", printed(value))));
     }
     for requirement in items(&selector["matchExpressions"]) {
@@ -56,7 +55,7 @@ pub(super) fn parameters(call: &Call<'_>) -> Option<Value> {
     }
     let selector = reference.get("selector")?;
     let mut labels = String::new();
-    for (name, value) in sorted_fields(&selector["matchLabels"]) {
+    for (name, value) in fields(&selector["matchLabels"]) {
         labels.push_str(&format!("{name}: {},", printed(value)));
     }
     let mut expressions = String::new();

@@ -2,12 +2,11 @@
 
 use std::cmp::Reverse;
 
-use serde_json::Value;
-
 use super::age;
 use super::expression::Call;
 use super::functions::amount;
 use super::tree::{items, text};
+use crate::json::Value;
 
 /// The short forms of access modes, in the order in which they are listed.
 const MODES: [(&str, &str); 4] = [

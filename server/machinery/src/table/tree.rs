@@ -1,6 +1,6 @@
 //! Reads objects so that a missing value is the same as an empty one, as in Go.
 
-use serde_json::Value;
+use crate::json::{Text, Value};
 
 /// The text of a value, or nothing.
 pub(super) fn text(value: &Value) -> &str {
@@ -31,18 +31,16 @@ pub(super) fn size(value: &Value) -> usize {
     }
 }
 
-/// The fields of an object in the order of their names.
-pub(super) fn sorted_fields(value: &Value) -> Vec<(&String, &Value)> {
-    let mut fields: Vec<_> = value.as_object().into_iter().flatten().collect();
-    fields.sort_unstable_by_key(|(name, _)| *name);
-    fields
+/// The fields of an object, in the order of their names.
+pub(super) fn fields(value: &Value) -> impl Iterator<Item = (&Text, &Value)> {
+    value.as_object().into_iter().flatten()
 }
 
 /// A value as it is printed: text as it is, everything else as JSON.
 pub(super) fn printed(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
-        Value::String(text) => text.clone(),
+        Value::String(text) => text.to_string(),
         other => other.to_string(),
     }
 }

@@ -1,10 +1,9 @@
 //! Cells of jobs and autoscalers.
 
-use serde_json::Value;
-
 use super::expression::Call;
 use super::functions::amount;
 use super::tree::{has_condition, items, number, text};
+use crate::json::Value;
 
 /// The state of a job.
 pub(super) fn job_status(call: &Call<'_>) -> Option<Value> {

@@ -1,11 +1,10 @@
 //! Rules for Jobs and CronJobs that are code.
 
-use serde_json::Value;
-
 use super::place::{Place, is_same};
 use super::report::{IMMUTABLE, Report};
 use super::{cron, names};
 use crate::defaults::objects_in;
+use crate::json::Value;
 
 /// The longest name of a CronJob: its jobs get eleven characters more.
 const CRON_NAME: usize = 52;

@@ -2,12 +2,11 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use serde_json::json;
-
 use super::names;
 use super::place::Place;
 use super::report::{IMMUTABLE, Report};
 use super::resources::{self, Owner};
+use crate::json::json;
 use crate::quantity::Quantity;
 
 /// The highest priority that a user may give.

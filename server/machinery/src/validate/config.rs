@@ -2,11 +2,11 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::{Value, json};
 
 use super::names;
 use super::place::Place;
 use super::report::Report;
+use crate::json::{Value, json};
 
 /// The most bytes that one object may hold.
 const MOST: usize = 1024 * 1024;

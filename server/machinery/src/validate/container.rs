@@ -2,12 +2,11 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use serde_json::{Value, json};
-
 use super::place::Place;
 use super::report::Report;
 use super::resources::{self, Owner};
 use super::{address, names, rows, volume};
+use crate::json::{Value, json};
 
 /// Fields of a pod whose value a variable may have.
 const FIELDS: [&str; 9] = [

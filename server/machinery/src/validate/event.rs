@@ -1,11 +1,10 @@
 //! Rules for events. The core accepts what older reporters write, and the events' own group is strict.
 
-use serde_json::{Value, json};
-
 use super::names;
 use super::place::{Place, is_same};
 use super::report::{IMMUTABLE, Report};
 use crate::convert::EVENT_NAMES;
+use crate::json::{Value, json};
 
 /// The most bytes that short texts may have.
 const SHORT: usize = 128;

@@ -3,12 +3,11 @@
 
 use std::collections::HashSet;
 
-use serde_json::json;
-
 use super::labels;
 use super::names;
 use super::place::Place;
 use super::report::Report;
+use crate::json::json;
 use crate::kind::NameRule;
 
 /// The versions of reviews that webhooks may support.

@@ -1,10 +1,9 @@
 //! Labels, annotations, and selectors of labels inside objects.
 
-use serde_json::json;
-
 use super::names;
 use super::place::Place;
 use super::report::Report;
+use crate::json::json;
 
 /// The most bytes of all annotations of an object.
 const ANNOTATIONS: usize = 256 * 1024;
@@ -104,7 +103,7 @@ pub(super) fn does_match(selector: &Place<'_>, labels: &Place<'_>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::Value;
+    use crate::json::Value;
 
     fn matches(selector: &Value, labels: &Value) -> bool {
         does_match(&Place::whole(selector), &Place::whole(labels))

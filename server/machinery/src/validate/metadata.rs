@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::json;
-
 use super::place::Place;
 use super::report::Report;
 use super::{labels, names};
+use crate::json::json;
 use crate::kind::{Kind, NameRule};
 
 /// The longest name of a field manager.
@@ -197,13 +196,13 @@ pub(super) fn check_change(kind: &Kind, new: &Place<'_>, old: &Place<'_>, report
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::Value;
+    use crate::json::Value;
 
     fn kind(namespaced: bool, needs_version: bool) -> Kind {
         let row = json!({
             "kind": "Thing", "plural": "things", "namespaced": namespaced, "needsVersion": needs_version,
         });
-        serde_json::from_value(row).unwrap()
+        serde::Deserialize::deserialize(&row).unwrap()
     }
 
     fn lines(report: Report) -> Vec<String> {

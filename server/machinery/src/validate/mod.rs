@@ -46,10 +46,9 @@
 
 use std::borrow::Cow;
 
-use serde_json::Value;
-
 use crate::convert;
 use crate::custom;
+use crate::json::Value;
 use crate::kind::Kind;
 use crate::status::FieldError;
 

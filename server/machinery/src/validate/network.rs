@@ -1,10 +1,9 @@
 //! Rules for Ingresses, their classes, and NetworkPolicies that are code.
 
-use serde_json::json;
-
 use super::place::Place;
 use super::report::Report;
 use super::{address, names};
+use crate::json::json;
 use crate::kind::NameRule;
 
 /// The longest name of a controller.

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Map, Value};
-
+use crate::json::{Map, Text, Value};
 use crate::quantity::Quantity;
 
 /// The value of a place where nothing is.
@@ -175,7 +174,7 @@ fn is_same_below(one: &Value, other: &Value, depth: usize) -> bool {
     }
     match (one, other) {
         (Value::Object(one), Value::Object(other)) => {
-            let is_in_both = |(key, value): (&String, &Value)| {
+            let is_in_both = |(key, value): (&Text, &Value)| {
                 let counterpart = other.get(key).unwrap_or(&NOTHING);
                 is_same_below(value, counterpart, depth - 1)
                     || (AMOUNTS.contains(&key.as_str()) && are_same_amounts(value, counterpart))
@@ -200,7 +199,7 @@ fn are_same_amounts(one: &Value, other: &Value) -> bool {
     let (Some(one), Some(other)) = (one.as_object(), other.as_object()) else {
         return false;
     };
-    let is_same = |(key, value): (&String, &Value)| {
+    let is_same = |(key, value): (&Text, &Value)| {
         let amount = Quantity::of(value).ok();
         let counterpart = other.get(key).and_then(|value| Quantity::of(value).ok());
         amount.is_some() && counterpart == amount
@@ -225,7 +224,7 @@ fn is_zero(value: &Value, depth: usize) -> bool {
 /// The fields that differ, for people. Upstream shows a difference of its Go types instead.
 pub(super) fn difference(new: &Value, old: &Value) -> String {
     let objects = [new, old].map(Value::as_object);
-    let names: BTreeSet<&String> = objects.into_iter().flatten().flat_map(Map::keys).collect();
+    let names: BTreeSet<&Text> = objects.into_iter().flatten().flat_map(Map::keys).collect();
     let mut lines = String::new();
     for name in names {
         let [after, before] = [new, old].map(|object| object.get(name).unwrap_or(&NOTHING));
@@ -239,7 +238,7 @@ pub(super) fn difference(new: &Value, old: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use crate::json::json;
 
     #[test]
     fn field_paths_are_written_as_in_upstream() {

@@ -2,12 +2,11 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use serde_json::Value;
-
 use super::container::{self, Pod};
 use super::place::{Place, difference, is_same};
 use super::report::Report;
 use super::{labels, names, rows, volume};
+use crate::json::Value;
 
 /// The seconds that containers have to end by default.
 const GRACE: i64 = 30;
@@ -159,7 +158,7 @@ fn check_change(new: &Place<'_>, old: &Place<'_>, report: &mut Report) {
             return report.forbidden(&news, detail);
         }
         for (place, container) in olds.items().enumerate() {
-            if let Some(changed) = allowed.get_mut(kind).and_then(|list| list.get_mut(place)) {
+            if let Some(changed) = allowed.get_mut(kind).and_then(|list| list.item_mut(place)) {
                 keep(changed, "image", &container);
             }
         }
@@ -215,7 +214,7 @@ fn check_change(new: &Place<'_>, old: &Place<'_>, report: &mut Report) {
 /// Restores the old value of a field, if the value around it is an object.
 fn keep(object: &mut Value, field: &str, old: &Place<'_>) {
     if let Value::Object(fields) = object {
-        fields.insert(field.to_owned(), old.at(field).value.clone());
+        fields.insert(field, old.at(field).value.clone());
     }
 }
 

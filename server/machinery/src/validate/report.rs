@@ -2,10 +2,9 @@
 
 use std::collections::HashSet;
 
-use serde_json::{Value, json};
-
 use super::names;
 use super::place::{Place, is_same};
+use crate::json::{Value, json};
 use crate::kind::NameRule;
 use crate::status::{Fault, FieldError};
 

@@ -1,10 +1,9 @@
 //! Names and amounts of resources: what containers ask for, what quotas and nodes have.
 
-use serde_json::json;
-
 use super::names;
 use super::place::Place;
 use super::report::Report;
+use crate::json::json;
 use crate::quantity::Quantity;
 
 /// The resources without a domain that a container or pod may ask for.
@@ -176,7 +175,7 @@ pub(super) fn check_requirements(resources: &Place<'_>, owner: Owner, report: &m
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::Value;
+    use crate::json::Value;
 
     fn found(resources: &Value) -> Vec<String> {
         let mut report = Report::default();

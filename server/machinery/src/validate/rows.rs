@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{LazyLock, OnceLock};
 
 use serde::Deserialize;
-use serde_json::Value;
 
 use super::checks::{self, Check, Comparison};
 use super::place::Place;
 use super::report::Report;
+use crate::json::{Text, Value};
 use crate::kind::Kind;
 
 /// The tables that ship with the binary.
@@ -51,7 +51,7 @@ struct When {
 #[serde(from = "String")]
 struct Field {
     path: String,
-    names: Vec<Box<str>>,
+    names: Vec<Text>,
 }
 
 impl From<String> for Field {
@@ -64,7 +64,7 @@ impl From<String> for Field {
 impl Field {
     fn value<'a>(&self, object: &Place<'a>) -> &'a Value {
         let mut names = self.names.iter();
-        let value = names.try_fold(object.value, |value, name| value.get(&**name));
+        let value = names.try_fold(object.value, |value, name| value.get(name));
         value.unwrap_or(&Value::Null)
     }
 
@@ -247,8 +247,9 @@ impl Row {
                     _ => matches!(rest, [Step::MayBeMissing]),
                 };
                 // Most fields of most objects are not there. This spares the work of naming them.
-                if may_be_missing || !field.value(object).is_null() {
-                    self.check_at(&field.of(object), rest, report);
+                let value = field.value(object);
+                if may_be_missing || !value.is_null() {
+                    self.check_at(&object.below(&field.path, value), rest, report);
                 }
             }
             Step::Items => {
@@ -327,9 +328,8 @@ impl Row {
 mod tests {
     use std::collections::HashSet;
 
-    use serde_json::json;
-
     use super::*;
+    use crate::json::json;
     use crate::schema::{Schema, Schemas};
 
     /// The schema at a path of a row.
@@ -392,7 +392,7 @@ mod tests {
 
     #[test]
     fn a_row_checks_every_item_of_a_list() {
-        let row: Row = serde_json::from_value(json!({ "at": "a[].b", "required": "why" })).unwrap();
+        let row = Row::deserialize(&json!({ "at": "a[].b", "required": "why" })).unwrap();
         let object = json!({ "a": [{ "b": "x" }, {}] });
         let mut report = Report::default();
         row.check(&Place::whole(&object), None, &mut report);

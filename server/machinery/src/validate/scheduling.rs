@@ -2,11 +2,10 @@
 
 use std::collections::HashSet;
 
-use serde_json::json;
-
 use super::place::Place;
 use super::report::Report;
 use super::{labels, names, rows};
+use crate::json::json;
 
 /// The value of a toleration fits its operator. Errors have the value, but the name of the operator.
 pub(super) fn check_toleration(toleration: &Place<'_>, report: &mut Report) {

@@ -2,11 +2,10 @@
 
 use std::collections::HashSet;
 
-use serde_json::json;
-
 use super::place::Place;
 use super::report::Report;
 use super::{address, names, rows};
+use crate::json::json;
 use crate::kind::NameRule;
 
 /// Ports of nodes that services may have.

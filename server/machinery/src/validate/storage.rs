@@ -1,10 +1,9 @@
 //! Rules for persistent volumes, claims of them and their classes that are code.
 
-use serde_json::{Value, json};
-
 use super::place::{Place, difference, is_same};
 use super::report::{IMMUTABLE, Report};
 use super::{names, volume};
+use crate::json::{Value, json};
 use crate::quantity::Quantity;
 
 /// The most parameters of a class, and the most bytes of them.
@@ -116,14 +115,14 @@ pub(super) fn check_claim(new: &Place<'_>, old: Option<&Place<'_>>, report: &mut
         }
         let class = before.at("volumeAttributesClassName");
         if is_bound && spec.at("volumeAttributesClassName").is_there() {
-            fields.insert("volumeAttributesClassName".to_owned(), class.value.clone());
+            fields.insert("volumeAttributesClassName", class.value.clone());
         }
         let requests = fields
             .get_mut("resources")
             .and_then(|resources| resources.get_mut("requests"));
         if let Some(requests) = requests.and_then(Value::as_object_mut).filter(|_| is_bound) {
             let size = before.at("resources.requests.storage").value.clone();
-            requests.insert("storage".to_owned(), size);
+            requests.insert("storage", size);
         }
     }
     if !is_same(&fixed, before.value) {

@@ -170,7 +170,7 @@ pub(super) fn check_no_backsteps(path: &Place<'_>, report: &mut Report) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::{Value, json};
+    use crate::json::{Value, json};
 
     fn found(volumes: &Value) -> Vec<String> {
         let mut report = Report::default();

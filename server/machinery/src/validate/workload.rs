@@ -1,11 +1,10 @@
 //! Rules for kinds that make pods and keep their number, as far as they are code: Deployments, ReplicaSets,
 //! StatefulSets, DaemonSets and others.
 
-use serde_json::json;
-
 use super::place::{Place, is_same};
 use super::report::{Report, amount_or_percent};
 use super::{labels, rows};
+use crate::json::json;
 
 /// Checks that the selector of a kind's spec matches the pods that are made. A missing selector matches none, and an
 /// empty one all.

@@ -8,7 +8,7 @@ use std::io::Read as _;
 use std::sync::{Arc, LazyLock};
 
 use machinery::cel::{Budget, Declared, Fault, Program, Refusal, Variable};
-use serde_json::{Value, json};
+use machinery::json::{Value, json};
 
 static SUBJECT: LazyLock<Value> =
     LazyLock::new(|| serde_saphyr::from_str(include_str!("subject.yaml")).unwrap());

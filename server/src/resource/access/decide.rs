@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use machinery::access::nodes::{self, Verdict};
 use machinery::access::{ANONYMOUS, Action, MASTERS, User};
+use machinery::json::{Value, json};
 use machinery::selector::fields;
 use machinery::status::{Reason, Status};
-use serde_json::{Value, json};
 
 use super::{Mode, Proof};
 use crate::resource::Api;

@@ -3,8 +3,8 @@
 use machinery::access::Action;
 use machinery::access::nodes::{mounts_with, used_by};
 use machinery::access::rbac::Source;
+use machinery::json::Value;
 use machinery::status::Status;
-use serde_json::Value;
 use store::View;
 
 use super::Proof;

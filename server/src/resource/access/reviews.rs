@@ -2,9 +2,10 @@
 
 use http::StatusCode;
 use machinery::access::{Action, User};
+use machinery::json::{Value, json};
 use machinery::selector::fields::escaped;
 use machinery::status::{About, Fault, FieldError, Status};
-use serde_json::{Value, json};
+use serde::Deserialize as _;
 
 use super::Mode;
 use crate::resource::Api;
@@ -33,7 +34,7 @@ impl Api {
             self.confirm(&request.pass).await?;
         }
         review["status"] = match request.kind.kind.as_str() {
-            "SelfSubjectReview" => json!({ "userInfo": user }),
+            "SelfSubjectReview" => json!({ "userInfo": Value::of(user) }),
             "TokenReview" => self.review_token(spec).await?,
             "SelfSubjectRulesReview" => self.review_rules(user, text(spec, "namespace")).await?,
             "SelfSubjectAccessReview" => {
@@ -41,7 +42,7 @@ impl Api {
                 self.review_access(user, spec).await
             }
             _ => {
-                let mut other: User = serde_json::from_value(spec.clone()).unwrap_or_default();
+                let mut other = User::deserialize(spec).unwrap_or_default();
                 text(spec, "user").clone_into(&mut other.name);
                 check(request, spec, &other)?;
                 self.review_access(&other, spec).await
@@ -59,8 +60,7 @@ impl Api {
                 "token is required for TokenReview in authentication",
             ));
         }
-        let asked: Vec<String> =
-            serde_json::from_value(spec["audiences"].clone()).unwrap_or_default();
+        let asked: Vec<String> = Vec::deserialize(&spec["audiences"]).unwrap_or_default();
         let wanted = if asked.is_empty() {
             &self.access.settings.audiences
         } else {
@@ -72,7 +72,7 @@ impl Api {
                     .iter()
                     .filter(|one| known.audiences.contains(one))
                     .collect();
-                json!({ "authenticated": true, "user": *known.user, "audiences": audiences })
+                json!({ "authenticated": true, "user": Value::of(&*known.user), "audiences": audiences })
             }
             Err(why) if why.is_empty() => json!({ "user": {}, "error": "invalid bearer token" }),
             Err(why) => json!({ "user": {}, "error": format!("[invalid bearer token, {why}]") }),
@@ -151,7 +151,7 @@ impl Api {
         }
         let (of_objects, of_paths): (Vec<_>, Vec<_>) =
             rules.into_iter().partition(|rule| rule.paths.is_empty());
-        let mut status = json!({ "resourceRules": of_objects, "nonResourceRules": of_paths, "incomplete": is_incomplete });
+        let mut status = json!({ "resourceRules": Value::of(&of_objects), "nonResourceRules": Value::of(&of_paths), "incomplete": is_incomplete });
         if !errors.is_empty() {
             status["evaluationError"] = errors.join(", ").into();
         }

@@ -5,8 +5,9 @@ use http::header::CACHE_CONTROL;
 use http::{HeaderValue, Response, StatusCode};
 use machinery::access::User;
 use machinery::access::restriction::other_uid;
+use machinery::json::{Value, json};
 use machinery::status::{About, Fault, FieldError, Status};
-use serde_json::{Value, json};
+use serde::Deserialize as _;
 use store::View;
 
 use crate::etcd::Body;
@@ -59,7 +60,7 @@ impl Api {
         let mut inner = self.bound_to(&view, &asked["spec"]["boundObjectRef"], &account)?;
         (inner["namespace"], inner["serviceaccount"]) = (json!(namespace), named(&account));
         let mut audiences: Vec<String> =
-            serde_json::from_value(asked["spec"]["audiences"].clone()).unwrap_or_default();
+            Vec::deserialize(&asked["spec"]["audiences"]).unwrap_or_default();
         if audiences.is_empty() {
             audiences.clone_from(&settings.audiences);
         }
@@ -144,7 +145,7 @@ impl Api {
             meta::text(account, "namespace"),
             text("name"),
         )?;
-        let mut claims = json!({ &claim: named(&object) });
+        let mut claims = json!({ (&claim): named(&object) });
         if claim == "pod" {
             let name = meta::text(account, "name");
             if object["spec"]["serviceAccountName"] != name {

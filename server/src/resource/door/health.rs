@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode};
 
+use machinery::json::{Value, json};
 use machinery::status::Status;
-use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use crate::etcd::Body;

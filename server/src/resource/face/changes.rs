@@ -7,10 +7,10 @@ use bytes::Bytes;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderValue, Response};
 use http_body_util::StreamBody;
+use machinery::json::{Text, Value, json};
 use proto::etcd::mvccpb::event::EventType;
 use proto::etcd::mvccpb::{Event, KeyValue};
 use serde::Deserialize;
-use serde_json::{Value, json};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 use tokio_stream::StreamExt as _;
@@ -122,11 +122,11 @@ impl Tail {
                 self.time_of(kv)
                     .or_else(|| (what == "ADDED").then(|| created(&kv.value))?)
             };
-            told.insert("type".to_owned(), what.into());
-            told.insert("revision".to_owned(), kv.mod_revision.into());
-            told.insert("key".to_owned(), key.as_ref().into());
+            told.insert("type", what.into());
+            told.insert("revision", kv.mod_revision.into());
+            told.insert("key", key.as_ref().into());
             if let Some(time) = time {
-                told.insert("time".to_owned(), time.into());
+                told.insert("time", time.into());
             }
             lines.extend_from_slice(&line(&told.into()));
         }
@@ -136,7 +136,7 @@ impl Tail {
 
 impl Tail {
     /// The time of a change that is older than this request.
-    fn time_of(&self, kv: &KeyValue) -> Option<String> {
+    fn time_of(&self, kv: &KeyValue) -> Option<Text> {
         let reader = self.registry.reader();
         match reader.time_of(&kv.key, kv.mod_revision) {
             Ok(time_ms) => meta::time_of_change(time_ms),
@@ -150,7 +150,7 @@ impl Tail {
 }
 
 /// The creation time in the metadata of an object.
-fn created(value: &[u8]) -> Option<String> {
+fn created(value: &[u8]) -> Option<Text> {
     #[derive(Deserialize)]
     struct Object {
         metadata: Metadata,
@@ -158,7 +158,7 @@ fn created(value: &[u8]) -> Option<String> {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]
     struct Metadata {
-        creation_timestamp: Option<String>,
+        creation_timestamp: Option<Text>,
     }
     let object: Object = serde_json::from_slice(value).ok()?;
     object.metadata.creation_timestamp

@@ -1,9 +1,9 @@
 //! `/holdfast/counts`: the kinds, and the number of objects of each; `/holdfast/keys`: keys that are not objects.
 
 use bytes::Bytes;
+use machinery::json::{Value, json};
 use machinery::status::Status;
 use proto::etcd::etcdserverpb::RangeRequest;
-use serde_json::{Value, json};
 use store::View;
 
 use super::keys::ALL;

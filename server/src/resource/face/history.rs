@@ -3,8 +3,8 @@
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use machinery::custom::in_place;
+use machinery::json::{Value, json};
 use machinery::status::{Reason, Status};
-use serde_json::{Value, json};
 use store::Version;
 
 use super::keys::Owner;
@@ -63,11 +63,11 @@ impl Api {
             .map(|version| tell(version, &owner))
             .collect();
         let mut answer = owner.fields();
-        answer.insert("key".to_owned(), key.into());
-        answer.insert("revision".to_owned(), view.revision.into());
-        answer.insert("compacted".to_owned(), view.compact_revision.max(0).into());
-        answer.insert("hasMore".to_owned(), has_more.into());
-        answer.insert("versions".to_owned(), versions.into());
+        answer.insert("key", key.into());
+        answer.insert("revision", view.revision.into());
+        answer.insert("compacted", view.compact_revision.max(0).into());
+        answer.insert("hasMore", has_more.into());
+        answer.insert("versions", versions.into());
         Ok(answer.into())
     }
 }

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use machinery::json::Map;
 use machinery::kind::{Kind, Kinds};
-use serde_json::{Map, Value};
 
 /// What the keys of all objects begin with.
 pub(super) const ALL: &str = "/registry/";
@@ -89,16 +89,16 @@ impl Keys {
 
 impl Owner<'_> {
     /// The fields that name the object in all answers.
-    pub(super) fn fields(&self) -> Map<String, Value> {
+    pub(super) fn fields(&self) -> Map {
         let mut fields = Map::new();
         if let Some(kind) = self.kind {
-            fields.insert("apiVersion".to_owned(), kind.api_version().into());
-            fields.insert("kind".to_owned(), kind.kind.as_str().into());
+            fields.insert("apiVersion", kind.api_version().into());
+            fields.insert("kind", kind.kind.as_str().into());
         }
         if !self.namespace.is_empty() {
-            fields.insert("namespace".to_owned(), self.namespace.into());
+            fields.insert("namespace", self.namespace.into());
         }
-        fields.insert("name".to_owned(), self.name.into());
+        fields.insert("name", self.name.into());
         fields
     }
 }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
+use machinery::json::{Value, json};
 use proto::etcd::etcdserverpb::{Member, StatusResponse};
-use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 

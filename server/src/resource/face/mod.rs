@@ -13,8 +13,8 @@ mod members;
 use bytes::Bytes;
 use http::header::{ACCEPT, CONTENT_SECURITY_POLICY, HeaderName, VARY};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
+use machinery::json::Value;
 use machinery::status::Status;
-use serde_json::Value;
 
 pub(crate) use self::keys::Keys;
 use crate::channel::Dialer;

@@ -4,9 +4,9 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use machinery::custom::in_place;
+use machinery::json::Value;
 use machinery::kind::Kind;
 use machinery::status::{Reason, Status};
-use serde_json::Value;
 
 use super::graph::{FOREGROUND, Graph, Head, Metadata, ORPHAN, Owner};
 

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use machinery::json::Value;
 use serde::Deserialize;
-use serde_json::Value;
 
 use crate::resource::objects::stored;
 use crate::resource::strategy;
@@ -305,7 +305,7 @@ fn forget(sets: &mut HashMap<String, BTreeSet<String>>, of: &str, key: &str) {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use machinery::json::json;
 
     use super::*;
 

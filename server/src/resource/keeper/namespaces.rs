@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use machinery::json::{Value, json};
 use machinery::kind::Kind;
 use machinery::status::{Reason, Status};
-use serde_json::{Value, json};
 
 use super::garbage;
 use super::graph::{Graph, Head};

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use machinery::json::{Value, json};
 use machinery::kind::Kind;
 use machinery::status::{Reason, Status};
-use serde_json::{Value, json};
 
 use super::garbage;
 use crate::resource::{Api, meta};
@@ -67,9 +67,9 @@ pub(super) async fn keep(
     }
     garbage::change(api, kind, namespace, meta::text(&object, "name"), &|held| {
         for field in fields {
-            match (object.get(*field), held.as_object_mut()) {
+            match (object.get(field), held.as_object_mut()) {
                 (Some(wanted), _) => held[*field] = wanted.clone(),
-                (None, Some(held)) => drop(held.remove(*field)),
+                (None, Some(held)) => drop(held.remove(field)),
                 (None, None) => {}
             }
         }

@@ -2,9 +2,9 @@
 
 use machinery::access::{rbac, roles};
 use machinery::defaults;
+use machinery::json::Value;
 use machinery::kind::Kinds;
 use machinery::status::Status;
-use serde_json::Value;
 
 use super::garbage;
 use crate::resource::objects::Change;

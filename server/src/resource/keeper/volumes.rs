@@ -1,7 +1,7 @@
 //! Lets volumes, and claims to them, go once nothing uses them. If there is a controller manager, it does the same.
 
+use machinery::json::Value;
 use machinery::status::Status;
-use serde_json::Value;
 
 use super::garbage;
 use super::graph::Graph;

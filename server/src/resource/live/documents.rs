@@ -7,9 +7,9 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, EXPIRES, IF_NONE_MATCH, LOCATION, VARY};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
+use machinery::json::{Value, json};
 use machinery::kind::Kinds;
 use machinery::{discovery, openapi};
-use serde_json::{Value, json};
 
 use crate::config::HOLDFAST_VERSION;
 use crate::etcd::Body;

@@ -13,9 +13,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use machinery::custom;
+use machinery::json::Value;
 use machinery::kind::{Kind, Kinds};
 use machinery::status::Status;
-use serde_json::Value;
 use tokio::sync::watch;
 
 pub(crate) use self::rights::LiveRights;

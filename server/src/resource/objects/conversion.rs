@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use machinery::custom::Review;
+use machinery::json::Value;
 use machinery::kind::Kind;
 use machinery::status::{Reason, Status};
 use proto::etcd::mvccpb::event::EventType;
 use proto::etcd::mvccpb::{Event, KeyValue};
-use serde_json::Value;
 use store::Record;
 
 use crate::resource::objects::Registry;

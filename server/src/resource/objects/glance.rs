@@ -2,13 +2,13 @@
 
 use std::fmt;
 
+use machinery::json::{Map, Value};
 use machinery::kind::Kind;
 use machinery::selector::Selector;
 use machinery::status::Status;
 use serde::de::{
     Deserialize as _, DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, Visitor,
 };
-use serde_json::{Map, Value};
 
 use crate::resource::objects::stored;
 
@@ -67,13 +67,13 @@ impl Fields {
             .ok()
     }
 
-    /// A stored value as a tree that has these fields. It may have more.
+    /// A stored value as a tree that has these fields, unless they are in `managedFields`. It may have more.
     pub(crate) fn of(&self, value: &[u8], kind: &Kind) -> Result<Value, Status> {
         // Other fields of a custom object may lack the defaults of a newer schema.
         let is_plain = || self.parts.iter().all(|(name, _)| **name == *"metadata");
         if kind.stored_as.is_none()
             && (kind.custom.is_none() || is_plain())
-            && let Some(seen) = self.of_json(value)
+            && let Some(seen) = self.of_json(&stored::without_owners(value))
         {
             return Ok(seen);
         }
@@ -105,7 +105,7 @@ impl<'de> Visitor<'de> for &Fields {
         let mut seen = Map::new();
         while let Some(wanted) = object.next_key_seed(Name(&self.parts))? {
             if let Some((name, fields)) = wanted {
-                seen.insert(name.to_string(), object.next_value_seed(fields)?);
+                seen.insert(&**name, object.next_value_seed(fields)?);
             } else {
                 object.next_value::<IgnoredAny>()?;
             }
@@ -139,8 +139,8 @@ impl<'a, 'de> Visitor<'de> for Name<'a> {
 
 #[cfg(test)]
 mod tests {
+    use machinery::json::json;
     use machinery::kind::Kinds;
-    use serde_json::json;
 
     use super::*;
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use machinery::custom::{Conversion, Custom};
 use machinery::decode::{Media, decode};
+use machinery::json::{Map, Value};
 use machinery::kind::Kind;
 use machinery::schema::Schemas;
 use machinery::status::{Reason, Status};
@@ -15,7 +16,6 @@ use machinery::{convert, custom, defaults, owned};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize as _, Serialize};
 use serde_json::value::RawValue;
-use serde_json::{Map, Value};
 use store::Record;
 
 use crate::resource::meta;
@@ -38,10 +38,11 @@ pub(crate) struct Stored {
 
 impl Stored {
     pub(crate) fn of(record: &Record) -> Self {
+        let shared = record.to_key_value();
         Self {
-            bytes: Bytes::copy_from_slice(record.value()),
-            revision: record.mod_revision(),
-            lease: record.lease(),
+            bytes: shared.value,
+            revision: shared.mod_revision,
+            lease: shared.lease,
         }
     }
 
@@ -98,7 +99,7 @@ impl Object {
     /// As one tree.
     pub(crate) fn whole(mut self) -> Value {
         if let Ok(owners) = serde_json::from_str(&self.owners) {
-            meta::of(&mut self.value).insert("managedFields".to_owned(), owners);
+            meta::of(&mut self.value).insert("managedFields", owners);
         }
         self.value
     }
@@ -132,6 +133,13 @@ fn split(bytes: &[u8]) -> Option<(&[u8], &str, &[u8])> {
         owners,
         rest.strip_prefix(owners.as_bytes())?.strip_prefix(b",")?,
     ))
+}
+
+/// JSON without `managedFields`, if that can be cut out. A copy takes less time than a parser needs to skip it.
+pub(crate) fn without_owners(json: &[u8]) -> Cow<'_, [u8]> {
+    split(json).map_or(json.into(), |(before, _, after)| {
+        [before, after].concat().into()
+    })
 }
 
 /// Kind, apiVersion and metadata of stored bytes, without a look at the owners or at anything else. `None` unless these come first.
@@ -251,7 +259,10 @@ fn read(bytes: &[u8], kind: &Kind) -> Result<Value, Status> {
         let decoded = decode(Media::Protobuf, bytes, Schemas::builtin(), kind.schema);
         decoded.map(|decoded| decoded.value)
     } else {
-        serde_json::from_slice(bytes).map_err(|error| Status::bad_request(error.to_string()))
+        // One check of all the text is quicker than one of each string.
+        let text = str::from_utf8(bytes).map_err(|error| error.to_string());
+        text.and_then(|text| serde_json::from_str(text).map_err(|error| error.to_string()))
+            .map_err(Status::bad_request)
     };
     let value: Value = value.map_err(|error| {
         let message = format!(
@@ -288,7 +299,10 @@ pub(crate) fn complete(kind: &Kind, value: &mut Value) -> Result<(), Status> {
 /// Gives an object its resourceVersion.
 pub(crate) fn set_revision(value: &mut Value, revision: i64) {
     if let Some(metadata) = value.get_mut("metadata").and_then(Value::as_object_mut) {
-        metadata.insert("resourceVersion".to_owned(), revision.to_string().into());
+        metadata.insert(
+            "resourceVersion",
+            itoa::Buffer::new().format(revision).into(),
+        );
     }
 }
 
@@ -321,7 +335,7 @@ fn write_without(value: &Value, owners: &str, left_out: &[&str]) -> Vec<u8> {
     let empty = Map::new();
     let fields = value.as_object().unwrap_or(&empty);
     let mut out = Vec::with_capacity(2048 + 2 * owners.len());
-    let first = FIRST.iter().filter_map(|name| fields.get_key_value(*name));
+    let first = FIRST.iter().filter_map(|name| fields.get_key_value(name));
     let others = fields
         .iter()
         .filter(|(name, _)| !FIRST.contains(&name.as_str()));
@@ -397,8 +411,8 @@ fn end_of_name(bytes: &[u8], from: usize) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
+    use machinery::json::json;
     use machinery::kind::{GroupVersion, Kinds};
-    use serde_json::json;
 
     use super::*;
 

@@ -10,9 +10,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use http::StatusCode;
+use machinery::json::{Value, json};
 use machinery::status::{About, Fault, FieldError, Reason, Status};
 use proto::etcd::etcdserverpb::RangeRequest;
-use serde_json::{Value, json};
 
 use self::pick::{TURN, Wanted};
 use crate::resource::objects::end_of_prefix;

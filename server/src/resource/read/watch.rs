@@ -10,12 +10,12 @@ use futures_util::stream;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderValue, Response};
 use http_body_util::StreamBody;
+use machinery::json::{Value, json};
 use machinery::kind::Kind;
 use machinery::status::{Fault, FieldError, Status};
 use machinery::table::{self, Include};
 use proto::etcd::mvccpb::Event;
 use proto::etcd::mvccpb::event::EventType;
-use serde_json::{Value, json};
 use store::Record;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::watch;
@@ -587,7 +587,7 @@ impl Watch {
                 );
                 self.has_columns = false;
                 // A bookmark says everything in the object of its row. The cells do not matter.
-                if let Some(row) = table["rows"].get_mut(0) {
+                if let Some(row) = table["rows"].item_mut(0) {
                     row["object"] = table::partial(&object);
                 }
                 stored::write(&table)

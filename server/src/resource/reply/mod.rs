@@ -15,10 +15,10 @@ use http::header::{
 use http::{HeaderValue, Response, StatusCode};
 use http_body::Frame;
 use http_body_util::{Full, StreamBody};
+use machinery::json::{Value, json};
 use machinery::kind::Kind;
 use machinery::status::Status;
 use machinery::table::{self, Include};
-use serde_json::{Value, json};
 use store::Record;
 
 use crate::etcd::Body;

@@ -13,11 +13,11 @@ use http::header::USER_AGENT;
 use machinery::access::{MASTERS, User};
 use machinery::custom;
 use machinery::decode::{Decoded, Media, decode};
+use machinery::json::Value;
 use machinery::kind::Kind;
 use machinery::schema::{Definition, Schemas};
 use machinery::selector::Selector;
 use machinery::status::{About, Fault, FieldError, Reason, Status};
-use serde_json::Value;
 
 pub(crate) use self::asked::Asked;
 
@@ -221,8 +221,8 @@ fn check_type(value: &mut Value, wanted: (&str, &str, &str)) -> Result<(), Statu
     if let Some(why) = mismatch(said_version, said_kind.unwrap_or(wanted.2), wanted) {
         return Err(Status::bad_request(why));
     }
-    fields.insert("apiVersion".to_owned(), api_version.into());
-    fields.insert("kind".to_owned(), wanted.2.into());
+    fields.insert("apiVersion", api_version.into());
+    fields.insert("kind", wanted.2.into());
     Ok(())
 }
 

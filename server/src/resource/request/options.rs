@@ -1,7 +1,7 @@
 //! Checks the parameters of a request before anything else is done.
 
+use machinery::json::json;
 use machinery::status::{About, Fault, FieldError, Status};
-use serde_json::json;
 
 use super::{Request, negotiate};
 

@@ -1,13 +1,14 @@
 //! Requests for certificates: each holds who really asked, and each part of its status has one way to be written.
 
 use machinery::access::User;
-use serde_json::{Value, json};
+use machinery::json::{Value, json};
 
 use crate::resource::meta;
 
 /// Writes who asks, in place of what the client has said.
 pub(super) fn creating(request: &mut Value, user: &User) {
-    let (Value::Object(known), Some(spec)) = (json!(user), request["spec"].as_object_mut()) else {
+    let (Value::Object(known), Some(spec)) = (Value::of(user), request["spec"].as_object_mut())
+    else {
         return;
     };
     spec.retain(|name, _| !["username", "uid", "groups", "extra"].contains(&name.as_str()));

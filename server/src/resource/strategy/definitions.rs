@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use machinery::custom::{Custom, definition};
+use machinery::json::Value;
 use machinery::kind::{Kind, Kinds};
 use machinery::status::{Reason, Status};
 use proto::etcd::etcdserverpb::RangeRequest;
-use serde_json::Value;
 
 use crate::resource::objects::Change;
 use crate::resource::{Api, meta};

@@ -8,9 +8,9 @@ mod quotas;
 mod services;
 
 use machinery::custom::definition::CLEANUP;
+use machinery::json::{Value, json};
 use machinery::kind::Kind;
 use machinery::status::Status;
-use serde_json::{Value, json};
 use store::View;
 
 use crate::resource::access::Plugin;

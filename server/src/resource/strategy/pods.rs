@@ -3,8 +3,8 @@
 
 use machinery::access::nodes::MIRROR;
 use machinery::defaults;
+use machinery::json::{Value, json};
 use machinery::status::Status;
-use serde_json::{Value, json};
 
 use super::objects;
 use crate::resource::access::Plugin;

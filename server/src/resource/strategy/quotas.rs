@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use machinery::admission::limits;
 use machinery::admission::quota::{self, Refusal};
 use machinery::custom::in_place;
+use machinery::json::Value;
 use machinery::kind::Kind;
 use machinery::status::Status;
-use serde_json::Value;
 
 use super::objects;
 use crate::resource::access::Plugin;

@@ -6,8 +6,8 @@
 use std::collections::{BTreeSet, HashMap};
 use std::net::Ipv4Addr;
 
+use machinery::json::{Value, json};
 use machinery::status::{Fault, FieldError, Status};
-use serde_json::{Value, json};
 
 use crate::resource::objects::Change;
 use crate::resource::objects::stored;
@@ -175,7 +175,7 @@ pub(crate) fn merging(old: &Value, new: &mut Value) {
             && let Some(same) = before.get(&(field("port"), field("protocol")))
             && !same["nodePort"].is_null()
         {
-            port.insert("nodePort".to_owned(), same["nodePort"].clone());
+            port.insert("nodePort", same["nodePort"].clone());
         }
     }
 }
@@ -192,7 +192,7 @@ fn merge_health_port(old: &Value, new: &mut Value) {
     if !is_needed && Some(asked) == held.as_i64() {
         spec.remove(NAME);
     } else if is_needed && asked == 0 && wants_health_port(old) && !held.is_null() {
-        spec.insert(NAME.to_owned(), held.clone());
+        spec.insert(NAME, held.clone());
     }
 }
 

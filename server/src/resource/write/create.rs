@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use machinery::custom::{follow_rules, in_place};
+use machinery::json::{Value, json};
 use machinery::kind::Kind;
 use machinery::status::Status;
 use machinery::{admission, validate};
-use serde_json::{Value, json};
 
 use super::{Outcome, Plan};
 use crate::resource::objects::Change;
@@ -98,7 +98,7 @@ pub(super) fn check_place(kind: &Kind, namespace: &str, object: &mut Value) -> R
             "the namespace of the provided object does not match the namespace sent on the request",
         ));
     }
-    meta::of(object).insert("namespace".to_owned(), namespace.into());
+    meta::of(object).insert("namespace", namespace.into());
     Ok(())
 }
 
@@ -120,9 +120,9 @@ pub(super) fn wipe(object: &mut Value) {
 fn prepare(kind: &Kind, object: &mut Value, now: i64) {
     wipe(object);
     let metadata = meta::of(object);
-    metadata.insert("uid".to_owned(), uuid::Uuid::new_v4().to_string().into());
-    metadata.insert("creationTimestamp".to_owned(), meta::timestamp(now).into());
+    metadata.insert("uid", uuid::Uuid::new_v4().to_string().into());
+    metadata.insert("creationTimestamp", meta::timestamp(now).into());
     if kind.counts_generations {
-        metadata.insert("generation".to_owned(), json!(1));
+        metadata.insert("generation", json!(1));
     }
 }

@@ -2,10 +2,10 @@
 
 use http::StatusCode;
 use machinery::decode::decode;
+use machinery::json::{Value, json};
 use machinery::kind::Kind;
 use machinery::schema::Schemas;
 use machinery::status::{About, Fault, FieldError, Status};
-use serde_json::{Value, json};
 
 use super::{Edit, Outcome};
 use crate::resource::objects::{Change, stored};
@@ -242,7 +242,7 @@ fn marked(kind: &Kind, object: &Value, deletion: &Deletion, now: i64) -> Option<
     if finalizers.is_empty() {
         metadata.remove("finalizers");
     } else {
-        metadata.insert("finalizers".to_owned(), json!(finalizers));
+        metadata.insert("finalizers", json!(finalizers));
     }
     let grace = strategy::grace(kind, object, deletion.grace);
     if grace == 0 && !strategy::is_held(kind, &new) {
@@ -254,16 +254,13 @@ fn marked(kind: &Kind, object: &Value, deletion: &Deletion, now: i64) -> Option<
         .get("deletionGracePeriodSeconds")
         .and_then(Value::as_i64);
     if !was_marked || left.is_some_and(|left| grace < left) {
-        metadata.insert(
-            "deletionTimestamp".to_owned(),
-            meta::timestamp(now + grace).into(),
-        );
-        metadata.insert("deletionGracePeriodSeconds".to_owned(), json!(grace));
+        metadata.insert("deletionTimestamp", meta::timestamp(now + grace).into());
+        metadata.insert("deletionGracePeriodSeconds", json!(grace));
         if kind.counts_generations
             && !was_marked
             && let Some(generation) = metadata.get("generation").and_then(Value::as_i64)
         {
-            metadata.insert("generation".to_owned(), json!(generation + 1));
+            metadata.insert("generation", json!(generation + 1));
         }
     }
     strategy::marking(kind, &mut new);

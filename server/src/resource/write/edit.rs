@@ -1,10 +1,10 @@
 //! Makes the new object from what the client sent: the edit itself, then the defaults, then the owners of fields.
 
+use machinery::json::Value;
 use machinery::kind::Kind;
 use machinery::owned::{Converted, Halt, Writer};
 use machinery::status::Status;
 use machinery::validate;
-use serde_json::Value;
 
 use super::create::{check_place, wipe};
 use super::delete::Deletion;

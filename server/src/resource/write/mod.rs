@@ -15,10 +15,10 @@ mod update;
 use std::sync::Arc;
 
 use http::StatusCode;
+use machinery::json::Value;
 use machinery::kind::Kind;
 use machinery::status::Status;
 use machinery::{custom, owned};
-use serde_json::Value;
 
 pub(crate) use self::delete::Deletion;
 pub(crate) use self::edit::Edit;

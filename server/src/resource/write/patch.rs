@@ -2,10 +2,10 @@
 
 use machinery::custom;
 use machinery::decode::{Media, conform, decode, restore};
+use machinery::json::Value;
 use machinery::patch::{self, PatchType};
 use machinery::schema::Schemas;
 use machinery::status::{About, Fault, FieldError, Status};
-use serde_json::Value;
 
 use crate::resource::request::{Request, mismatch};
 
@@ -89,7 +89,7 @@ impl Patch {
         }
         if let Some(fields) = new.as_object_mut() {
             for name in ["apiVersion", "kind"] {
-                fields.insert(name.to_owned(), old[name].clone());
+                fields.insert(name, old[name].clone());
             }
         }
         let Some(definition) = definition else {

@@ -2,8 +2,8 @@
 
 use http::StatusCode;
 
+use machinery::json::{Value, json};
 use machinery::status::{About, Reason, Status};
-use serde_json::{Value, json};
 
 use super::Edit;
 use super::create::check_place;

@@ -2,11 +2,11 @@
 
 use machinery::custom::Scale;
 
+use machinery::json::{Map, Value, json};
 use machinery::kind::Kind;
 use machinery::owned;
 use machinery::selector::labels::Labels;
 use machinery::status::{Fault, FieldError, Status};
-use serde_json::{Map, Value, json};
 
 use super::edit::{Edit, Sent};
 use crate::resource::objects::stored::Object;
@@ -70,7 +70,7 @@ impl Api {
         let mut value = old.value.clone();
         let version = meta::text(&wanted.value, "resourceVersion");
         if !version.is_empty() {
-            meta::of(&mut value).insert("resourceVersion".to_owned(), version.into());
+            meta::of(&mut value).insert("resourceVersion", version.into());
         }
         match places {
             Some(places) => put(&mut value, &places.wanted, json!(replicas)),
@@ -143,7 +143,7 @@ pub(super) fn scale_of(kind: &Kind, object: &Value) -> Value {
 
 /// A selector as text. A ReplicationController has only a map of labels, other kinds have a `LabelSelector`.
 fn selector_text(selector: &Value) -> String {
-    let is_map = |map: &Map<String, Value>| map.values().all(Value::is_string);
+    let is_map = |map: &Map| map.values().all(Value::is_string);
     let labels = if selector.as_object().is_some_and(is_map) {
         Labels::of_object(&json!({ "matchLabels": selector }))
     } else {

@@ -1,10 +1,10 @@
 //! What happens to a changed object before it is written: preconditions, fields that must stay, and rules.
 
 use machinery::admission::warnings;
+use machinery::json::{Text, Value, json};
 use machinery::kind::Kind;
 use machinery::status::{Fault, FieldError, Status};
 use machinery::{custom, defaults, owned, validate};
-use serde_json::{Value, json};
 
 use crate::resource::request::Request;
 use crate::resource::{Api, meta, strategy};
@@ -136,7 +136,7 @@ fn merge(kind: &Kind, old: &Value, new: &mut Value, subresource: &str) {
         "resourceVersion",
     ] {
         match old["metadata"].get(name) {
-            Some(value) => metadata.insert(name.to_owned(), value.clone()),
+            Some(value) => metadata.insert(name, value.clone()),
             None => metadata.remove(name),
         };
     }
@@ -148,7 +148,7 @@ fn merge(kind: &Kind, old: &Value, new: &mut Value, subresource: &str) {
     if subresource.is_empty() {
         if kind.has_status() {
             match before.get("status") {
-                Some(status) => fields.insert("status".to_owned(), status.clone()),
+                Some(status) => fields.insert("status", status.clone()),
                 None => fields.remove("status"),
             };
         }
@@ -175,7 +175,7 @@ fn count(kind: &Kind, old: &Value, new: &mut Value) {
     };
     // A custom kind may have a status that is like any other field.
     let has_status = kind.has_status() || kind.custom.is_none();
-    let wanted = |name: &&String| match name.as_str() {
+    let wanted = |name: &&Text| match name.as_str() {
         "metadata" => false,
         "status" => !has_status,
         _ => true,
@@ -191,6 +191,6 @@ fn count(kind: &Kind, old: &Value, new: &mut Value) {
         && strategy::counts_same(kind, old, new);
     if !is_same {
         let generation = old["metadata"]["generation"].as_i64().unwrap_or(0) + 1;
-        meta::of(new).insert("generation".to_owned(), json!(generation));
+        meta::of(new).insert("generation", json!(generation));
     }
 }

@@ -57,7 +57,7 @@ fn read(path: &Path) -> Vec<Value> {
         .split("\n---")
         .filter_map(|one| decode(Media::Yaml, one.as_bytes(), Schemas::builtin(), None).ok());
     documents
-        .map(|one| one.value)
+        .map(|one| serde_json::to_value(one.value).unwrap())
         .filter(Value::is_object)
         .collect()
 }

@@ -2,9 +2,8 @@
 
 use std::collections::HashSet;
 
-use serde_json::{Map, Value};
-
 use crate::amounts::{self, Amounts, View};
+use crate::json::{Map, Value};
 use crate::kind::Kind;
 use crate::quantity::Quantity;
 
@@ -59,18 +58,18 @@ pub fn apply_limits(range: &Value, pod: &mut Value) {
         && let Some(annotations) = object_of(metadata, "annotations")
     {
         let note = format!("LimitRanger plugin set: {}", notes.join("; "));
-        annotations.insert(ANNOTATION.to_owned(), Value::String(note));
+        annotations.insert(ANNOTATION, note.into());
     }
 }
 
 /// Sets the amounts that a container does not ask for, as long as there is room. Returns their names.
 fn complete<'a>(
-    container: &mut Map<String, Value>,
+    container: &mut Map,
     field: &str,
     defaults: &'a Amounts,
     room: &mut usize,
 ) -> Vec<&'a str> {
-    let known = |container: &Map<String, Value>, name: &str| {
+    let known = |container: &Map, name: &str| {
         let list = container.get("resources").and_then(|all| all.get(field));
         list.is_some_and(|list| list.get(name).is_some())
     };
@@ -86,7 +85,7 @@ fn complete<'a>(
         *room = rest;
         let list = object_of(container, "resources").and_then(|all| object_of(all, field));
         if let Some(list) = list {
-            list.insert(name.clone(), Value::String(amount.to_string()));
+            list.insert(name.clone(), amount.to_string().into());
             set.push(name.as_str());
         }
     }
@@ -94,10 +93,7 @@ fn complete<'a>(
 }
 
 /// The object in a field, created if the field is missing. `None` if the field has another type.
-fn object_of<'a>(
-    object: &'a mut Map<String, Value>,
-    name: &str,
-) -> Option<&'a mut Map<String, Value>> {
+fn object_of<'a>(object: &'a mut Map, name: &str) -> Option<&'a mut Map> {
     let value = object.entry(name).or_insert(Value::Null);
     if value.is_null() {
         *value = Value::Object(Map::new());

@@ -1,6 +1,6 @@
 use super::*;
+use crate::json::json;
 use crate::kind::Kinds;
-use serde_json::json;
 
 fn filled(plural: &str, mut object: Value) -> Value {
     crate::defaults::fill(kind(plural), &mut object);

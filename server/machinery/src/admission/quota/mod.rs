@@ -2,9 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use serde_json::{Value, json};
-
 use crate::amounts::{self, Amounts, View};
+use crate::json::{Value, json};
 use crate::kind::Kind;
 use crate::quantity::Quantity;
 

@@ -10,8 +10,7 @@ mod tests;
 
 use std::collections::HashSet;
 
-use serde_json::Value;
-
+use crate::json::Value;
 use crate::kind::{Kind, NameRule};
 use crate::quantity::Quantity;
 use crate::validate::{Place, Report, name_errors, qualified, rows};

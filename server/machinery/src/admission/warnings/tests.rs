@@ -1,6 +1,5 @@
-use serde_json::json;
-
 use super::*;
+use crate::json::json;
 use crate::kind::Kinds;
 
 fn kind(group: &str, plural: &str) -> &'static Kind {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use machinery::json::{Value, json};
 
 use crate::protobuf::{Body, Constant, Declaration, Field, Meant, Name, Types, definition, full};
 
@@ -14,7 +14,7 @@ type Values<'t> = BTreeMap<&'t str, (&'t str, &'t str)>;
 pub(crate) fn add(definitions: &mut Value, types: &Types) {
     let enums = enums(types);
     for (name, declared) in &types.declared {
-        let schema = definitions.get_mut(definition(name));
+        let schema = definitions.get_mut(&definition(name));
         if let Some(properties) = schema.and_then(|schema| schema.get_mut("properties")) {
             add_to_fields(properties, name, declared, types, &enums);
         }

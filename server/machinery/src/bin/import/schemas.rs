@@ -5,7 +5,7 @@ use std::error::Error;
 use std::io::Write as _;
 
 use flate2::{Compression, GzBuilder};
-use serde_json::{Map, Value, json};
+use machinery::json::{Map, Value, json};
 
 use crate::enums;
 use crate::protobuf::Types;
@@ -33,7 +33,7 @@ fn compress(definitions: &Value) -> Result<Vec<u8>, Box<dyn Error>> {
     Ok(writer.finish()?)
 }
 
-fn convert(mut definitions: Map<String, Value>) -> Value {
+fn convert(mut definitions: Map) -> Value {
     definitions
         .values_mut()
         .filter(|definition| definition["x-kubernetes-group-version-kind"].is_array())
@@ -68,13 +68,13 @@ fn remove_choices(definition: &mut Value) {
 
 /// A property may be called `type` or `$ref`, like a keyword of a schema. It is not confused with one, because its
 /// value is an object.
-fn convert_one(fields: &mut Map<String, Value>) {
+fn convert_one(fields: &mut Map) {
     let types = fields.get("type").and_then(Value::as_array);
     if let Some([of_value, of_null]) = types.map(Vec::as_slice)
         && of_null == "null"
     {
         let of_value = of_value.clone();
-        fields.insert("type".to_owned(), of_value);
+        fields.insert("type", of_value);
     }
     if fields.get("additionalProperties") == Some(&json!(false)) {
         fields.remove("additionalProperties");
@@ -85,9 +85,9 @@ fn convert_one(fields: &mut Map<String, Value>) {
         fields.remove("$ref");
         // In v3, fields beside a reference are ignored, so move the reference into `allOf`.
         if fields.is_empty() {
-            fields.insert("$ref".to_owned(), reference);
+            fields.insert("$ref", reference);
         } else {
-            fields.insert("allOf".to_owned(), json!([{ "$ref": reference }]));
+            fields.insert("allOf", json!([{ "$ref": reference }]));
         }
     }
 }

@@ -3,12 +3,11 @@
 //! Most values do not follow some of the schemas, which is fine. So a value is first tried without making errors; they
 //! are made in a second attempt, if they are needed.
 
-use serde_json::Value;
-
 use super::report::Report;
 use super::walk::Walk;
 use crate::custom::place::Place;
 use crate::custom::rules::Rules;
+use crate::json::Value;
 use crate::schema::Schema;
 
 /// What came out of one schema.

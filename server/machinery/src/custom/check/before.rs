@@ -2,9 +2,8 @@
 
 use std::collections::HashMap;
 
-use serde_json::Value;
-
 use crate::custom::rules::{Said, field};
+use crate::json::{Text, Value};
 use crate::schema::{ListKind, Schema, Shape};
 
 /// What a value was before, with the schema that says how its items are told apart.
@@ -48,7 +47,7 @@ impl<'a> Before<'a> {
     pub(super) fn is_same(self, new: &Value) -> bool {
         match (self.value, new) {
             (Value::Object(old), Value::Object(new)) => {
-                let is_same = |(name, new): (&String, &Value)| {
+                let is_same = |(name, new): (&Text, &Value)| {
                     self.field(name).is_some_and(|before| before.is_same(new))
                 };
                 old.len() == new.len() && new.iter().all(is_same)
@@ -89,6 +88,6 @@ impl<'a> Items<'a> {
 fn key<'a>(item: &'a Value, names: &[Box<str>]) -> Option<Vec<&'a Value>> {
     let item = item.as_object()?;
     let is_simple = |value: &&Value| value.is_string() || value.is_number() || value.is_boolean();
-    let key = names.iter().map(|name| item.get(&**name).filter(is_simple));
+    let key = names.iter().map(|name| item.get(name).filter(is_simple));
     key.collect()
 }

@@ -2,14 +2,13 @@
 
 use std::cell::LazyCell;
 
-use serde_json::Value;
-
 use super::before::Before;
 use super::report::Report;
 use crate::cel::{self, Budget};
 use crate::custom::Custom;
 use crate::custom::place::Place;
 use crate::custom::validations::{Rule, Tree};
+use crate::json::Value;
 use crate::status::{Fault, FieldError};
 
 /// The longest text that a `messageExpression` may make.

@@ -3,11 +3,10 @@
 use std::collections::HashMap;
 use std::hash::{Hash, Hasher};
 
-use serde_json::{Map, Value};
-
 use super::report::Report;
 use crate::custom::place::Place;
 use crate::custom::rules::{Said, field, inside};
+use crate::json::{Map, Value};
 use crate::schema::{ListKind, Schema, Shape};
 use crate::status::{Fault, FieldError};
 
@@ -75,9 +74,9 @@ fn check_map(items: &[Value], names: &[Box<str>], place: &Place<'_>, report: &mu
         if report.is_full() {
             return;
         }
-        let key: Map<String, Value> = names
+        let key: Map = names
             .iter()
-            .filter_map(|name| Some((name.to_string(), items[index].get(&**name)?.clone())))
+            .filter_map(|name| Some((name.to_string(), items[index].get(name)?.clone())))
             .collect();
         report.add_at(
             &Place::Index(place, index),
@@ -113,7 +112,7 @@ struct Key<'a> {
 
 impl Key<'_> {
     fn values(&self) -> impl Iterator<Item = Option<&Value>> {
-        self.names.iter().map(|name| self.item.get(&**name))
+        self.names.iter().map(|name| self.item.get(name))
     }
 }
 

@@ -17,14 +17,13 @@ mod report;
 mod scale;
 mod walk;
 
-use serde_json::Value;
-
 pub use expressions::follow_rules;
 pub(super) use expressions::of_default;
 
 use super::Custom;
 use super::place::Place;
 use super::rules::{Said, field};
+use crate::json::Value;
 use crate::schema::Schema;
 use crate::status::FieldError;
 use before::Before;

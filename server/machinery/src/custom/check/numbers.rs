@@ -1,10 +1,9 @@
 //! Checks numbers against their bounds.
 
-use serde_json::{Number, Value};
-
 use super::report::Report;
 use crate::custom::place::Place;
 use crate::custom::rules::{Bound, Rules};
+use crate::json::{Number, Value};
 use crate::schema::{Schema, Shape};
 use crate::status::{Fault, printed};
 

@@ -1,10 +1,9 @@
 //! Objects of Kubernetes inside of others: `x-kubernetes-embedded-resource`.
 
-use serde_json::{Map, Value};
-
 use super::report::Report;
 use crate::custom::place::Place;
 use crate::custom::rules::{Said, field, inside};
+use crate::json::{Map, Value};
 use crate::kind::NameRule;
 use crate::schema::{Schema, Shape};
 use crate::status::{Fault, FieldError};
@@ -43,7 +42,7 @@ fn check(schema: &Schema, value: &Value, place: &Place<'_>, report: &mut Report)
     }
 }
 
-fn check_object(object: &Map<String, Value>, place: &Place<'_>, report: &mut Report) {
+fn check_object(object: &Map, place: &Place<'_>, report: &mut Report) {
     for name in ["apiVersion", "kind"] {
         if !object.contains_key(name) {
             report.add_at(&Place::Field(place, name), Fault::Required, None, "");

@@ -2,9 +2,8 @@
 
 use std::collections::HashSet;
 
-use serde_json::Value;
-
 use crate::custom::place::Place;
+use crate::json::Value;
 use crate::status::{Fault, FieldError};
 
 /// More errors than this are not kept: nobody reads them, and an object of a few megabytes can have a great many.
@@ -111,12 +110,7 @@ impl Report {
     /// An error whose field upstream does not know, so that only the detail names it.
     pub(super) fn add_unplaced(&mut self, place: &Place<'_>, detail: impl FnOnce(&str) -> String) {
         let start = self.errors.len();
-        self.add(
-            place,
-            Fault::Invalid,
-            Some(&Value::String(String::new())),
-            detail,
-        );
+        self.add(place, Fault::Invalid, Some(&Value::from("")), detail);
         let field = self.field("");
         if let Some(error) = self.errors.get_mut(start) {
             error.field = field;

@@ -1,8 +1,7 @@
 //! The numbers that the subresource `scale` shows.
 
-use serde_json::{Value, json};
-
 use crate::custom::Custom;
+use crate::json::{Value, json};
 use crate::status::{Fault, FieldError};
 
 /// Checks the wanted number.
@@ -78,7 +77,7 @@ fn wrong_type(names: &[String], value: &Value, wanted: &str) -> String {
         Value::Bool(value) => (value.to_string(), "bool"),
         Value::Number(number) if number.is_i64() => (number.to_string(), "int64"),
         Value::Number(number) => (number.to_string(), "float64"),
-        Value::String(text) => (text.clone(), "string"),
+        Value::String(text) => (text.to_string(), "string"),
         Value::Array(_) => (value.to_string(), "[]interface {}"),
         Value::Object(_) => (value.to_string(), "map[string]interface {}"),
     };

@@ -1,12 +1,11 @@
 //! Compares values with their schema, as upstream does it: also where it is odd, because people see the errors.
 
-use serde_json::{Map, Value};
-
 use super::before::Before;
 use super::report::{Report, at_most};
 use super::{keys, numbers};
 use crate::custom::place::Place;
 use crate::custom::rules::{Rules, Said, field};
+use crate::json::{Map, Value};
 use crate::schema::{Schema, Shape};
 use crate::status::{Fault, FieldError};
 
@@ -207,7 +206,7 @@ impl Walk {
 
     fn check_fields(
         &mut self,
-        object: &Map<String, Value>,
+        object: &Map,
         schema: &Schema,
         before: Option<Before<'_>>,
         place: &Place<'_>,
@@ -242,7 +241,7 @@ impl Walk {
             _ => rules.map_or(&[][..], |rules| &rules.required),
         };
         for name in required {
-            if !object.contains_key(&**name) {
+            if !object.contains_key(name) {
                 self.report.required(&Place::Field(place, name));
             }
         }

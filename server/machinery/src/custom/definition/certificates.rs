@@ -1,7 +1,7 @@
 //! The certificates that a webhook is trusted by.
 
+use crate::json::Value;
 use base64::Engine as _;
-use serde_json::Value;
 
 const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
 const END: &str = "-----END CERTIFICATE-----";
@@ -29,9 +29,8 @@ pub(super) fn fault(bundle: &Value) -> Option<&'static str> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
+    use crate::json::json;
 
     #[test]
     fn a_bundle_has_at_least_one_certificate() {

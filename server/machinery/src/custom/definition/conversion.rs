@@ -2,10 +2,9 @@
 
 use std::collections::HashSet;
 
-use serde_json::{Value, json};
-
 use super::certificates;
 use super::ratchet::Strictness;
+use crate::json::{Value, json};
 use crate::kind::NameRule;
 use crate::validate::{Place, Report, name_errors};
 

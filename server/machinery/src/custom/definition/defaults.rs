@@ -1,9 +1,8 @@
 //! Defaults in a schema: each must be a value that the schema accepts.
 
-use serde_json::{Value, json};
-
 use super::node::Node;
 use crate::custom::{self, Custom};
+use crate::json::{Value, json};
 use crate::status::FieldError;
 use crate::validate::Report;
 

@@ -1,12 +1,11 @@
 //! The expressions of a schema's rules: they must compile, must not cost too much, and must hold for the defaults.
 
-use serde_json::{Value, json};
-
 use super::node::{self, Node};
 use crate::cel::Budget;
 use crate::custom::MOST_PATTERN_SIZE;
 use crate::custom::check::of_default;
 use crate::custom::validations::{Rule, Tree, WORD, inner_word};
+use crate::json::{Value, json};
 use crate::status::{Fault, FieldError};
 use crate::validate::Report;
 

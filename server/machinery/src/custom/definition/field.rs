@@ -1,6 +1,6 @@
 //! Paths to fields that a schema has: `.spec.color`, `.spec['color']`.
 
-use serde_json::Value;
+use crate::json::Value;
 
 /// The names on the way to a field, and its schema.
 type Found<'a> = (Vec<String>, &'a Value);
@@ -82,9 +82,8 @@ impl Tokens<'_> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
+    use crate::json::json;
 
     #[test]
     fn only_fields_of_the_schema_are_found() {

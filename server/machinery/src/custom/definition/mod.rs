@@ -25,10 +25,9 @@ mod words;
 
 use std::collections::{HashMap, HashSet};
 
-use serde_json::{Value, json};
-
 pub use names::settle;
 
+use crate::json::{Value, json};
 use crate::kind::NameRule;
 use crate::validate::{Place, Report, name_errors};
 use approval::Approval;

@@ -2,10 +2,9 @@
 
 use std::collections::HashSet;
 
-use serde_json::{Map, Value, json};
-
 use super::approval::{self, Approval};
 use super::{CLEANUP, certificates, is_true};
+use crate::json::{Map, Value, json};
 use crate::kind::Kinds;
 use crate::validate::Place;
 
@@ -117,7 +116,7 @@ fn accept(definition: &Place<'_>, taken: &Taken) -> (Value, Option<(&'static str
 struct Choice<'a> {
     wanted: Place<'a>,
     had: Place<'a>,
-    accepted: Map<String, Value>,
+    accepted: Map,
     conflict: Option<(&'static str, String)>,
 }
 
@@ -155,7 +154,7 @@ impl Choice<'_> {
     fn put(&mut self, name: &str, value: Value) {
         let is_empty = value.is_null() || value == json!([]) || value == json!("");
         if !is_empty || ["plural", "kind"].contains(&name) {
-            self.accepted.insert(name.to_owned(), value);
+            self.accepted.insert(name, value);
         }
     }
 }

@@ -1,7 +1,6 @@
 //! A part of a schema and where it is: what the rules for schemas read, and what their errors name.
 
-use serde_json::Value;
-
+use crate::json::Value;
 use crate::validate::Place;
 
 static NOTHING: Value = Value::Null;
@@ -56,7 +55,7 @@ impl<'a> Node<'a> {
 
     /// An item of a list, such as one of `allOf`.
     pub(super) fn item(&self, index: usize) -> Node<'_> {
-        self.below(self.value.get(index), Part::Index(index))
+        self.below(self.value.item(index), Part::Index(index))
     }
 
     /// All items of a list.
@@ -179,9 +178,8 @@ pub(super) fn any(schema: &Value, wanted: impl Fn(&Node<'_>) -> bool) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
+    use crate::json::json;
 
     #[test]
     fn a_node_knows_where_it_is() {

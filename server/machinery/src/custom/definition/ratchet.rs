@@ -3,9 +3,8 @@
 
 use std::collections::HashSet;
 
-use serde_json::Value;
-
 use super::{defaults, is_true, node, structural, version, words};
+use crate::json::Value;
 use crate::validate::Place;
 
 /// The rules that may be left out.

@@ -1,9 +1,8 @@
 //! What only restricts values in a structural schema: `allOf`, `anyOf`, `oneOf`, `not` and `pattern`.
 
-use serde_json::{Value, json};
-
 use super::node::Node;
 use super::pattern;
+use crate::json::{Value, json};
 use crate::validate::Report;
 
 /// Words that say what a value is. None of them may be within a restriction.
@@ -53,7 +52,7 @@ pub(super) fn has_int_or_string(node: &Node<'_>) -> IntOrString {
     let types = json!([{ "type": "integer" }, { "type": "string" }]);
     let first = node
         .get("allOf")
-        .get(0)
+        .item(0)
         .and_then(|first| first.get("anyOf"));
     IntOrString {
         own: *node.get("anyOf") == types,

@@ -2,10 +2,9 @@
 //!
 //! `allOf`, `anyOf`, `oneOf` and `not` may therefore restrict a value, but not say what it is: see `restrictions`.
 
-use serde_json::{Value, json};
-
 use super::node::Node;
 use super::restrictions::{self, has_int_or_string};
+use crate::json::{Value, json};
 use crate::validate::Report;
 
 /// Where a part of a schema is: that decides what may be there, and what errors say.

@@ -2,10 +2,9 @@
 
 use std::collections::HashSet;
 
-use serde_json::{Value, json};
-
 use super::field;
 use super::ratchet::Strictness;
+use crate::json::{Value, json};
 use crate::validate::{Place, Report};
 
 /// The most fields that the objects of a version can be selected by.

@@ -2,11 +2,10 @@
 
 use std::collections::HashSet;
 
-use serde_json::{Value, json};
-
 use super::node::{self, Node};
 use super::ratchet::Strictness;
 use super::rules;
+use crate::json::{Value, json};
 use crate::validate::Report;
 
 const TYPES: [&str; 6] = ["array", "boolean", "integer", "number", "object", "string"];

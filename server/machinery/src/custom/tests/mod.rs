@@ -4,9 +4,8 @@ mod recorded;
 mod texts;
 mod walks;
 
-use serde_json::{Value, json};
-
 use super::Custom;
+use crate::json::{Value, json};
 
 /// A kind whose objects have this schema.
 fn custom(document: &Value) -> Custom {

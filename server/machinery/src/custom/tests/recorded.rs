@@ -1,10 +1,10 @@
 //! Plays the cases of `recorded.yaml`: schemas and objects, and what upstream's packages (v0.37.2) made of them.
 
 use serde::Deserialize;
-use serde_json::Value;
 
 use super::{custom, object, with_spec};
 use crate::custom::{conform, created, fill, updated};
+use crate::json::Value;
 use crate::status::FieldError;
 
 #[derive(Deserialize)]

@@ -2,10 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use serde_json::{Map, Value, json};
-
 use super::{custom, object, with_spec};
 use crate::custom::{Custom, Scale, conform, created, fill, updated};
+use crate::json::{Map, Value, json};
 use crate::status::FieldError;
 
 fn lines(errors: &[FieldError]) -> Vec<String> {
@@ -105,7 +104,7 @@ fn the_time_for_large_hostile_objects_is_bounded() {
     let items: Vec<Value> = (0..100_000)
         .map(|name| json!({ "name": name / 2 }))
         .collect();
-    let unknown: Map<String, Value> = (0..100_000)
+    let unknown: Map = (0..100_000)
         .map(|key| (key.to_string(), json!(1)))
         .collect();
     for spec in [

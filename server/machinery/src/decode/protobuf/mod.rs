@@ -11,13 +11,13 @@ mod tests;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::{Map, Number, Value};
 
+use crate::json::{Map, Number, Value};
 use crate::schema::{Definition, Schemas};
 
 use super::findings::Findings;
-use super::time::{Precision, Time};
 use super::{DEPTH_LIMIT, json, quantity};
+use crate::time::{Precision, Time};
 
 use table::{Field, Form, Kept, Table, Type};
 use wire::{Fields, Wired};
@@ -43,7 +43,7 @@ pub(super) fn read(
     let read = reader.object(place, envelope.message, 0, &mut object);
     for (name, text) in [("apiVersion", envelope.version), ("kind", envelope.kind)] {
         if !text.is_empty() {
-            object.insert(name.to_owned(), text.into());
+            object.insert(name, text.into());
         }
     }
     if let Err(why) = read {
@@ -122,7 +122,7 @@ impl Reader<'_, '_, '_> {
         place: usize,
         bytes: &[u8],
         depth: usize,
-        object: &mut Map<String, Value>,
+        object: &mut Map,
     ) -> Result<(), String> {
         if depth >= DEPTH_LIMIT {
             return Err("exceeded max depth".to_owned());
@@ -171,7 +171,7 @@ impl Reader<'_, '_, '_> {
                     if is_nothing {
                         object.remove(field.name);
                     } else {
-                        object.insert(field.name.to_owned(), value);
+                        object.insert(field.name, value);
                     }
                 }
             }
@@ -361,10 +361,11 @@ fn time(bytes: &[u8], precision: Precision) -> Result<Value, String> {
     if bytes.is_empty() {
         return Ok(Value::Null);
     }
-    let time = Time {
-        seconds: seconds.cast_signed(),
-        nanoseconds: u32::try_from(nanoseconds).unwrap_or_default(),
-    };
+    // Upstream keeps only the seconds of a `Time`.
+    let nanoseconds = u32::try_from(nanoseconds)
+        .ok()
+        .filter(|_| precision == Precision::Microseconds);
+    let time = Time::new(seconds.cast_signed(), nanoseconds.unwrap_or_default());
     Ok(time.write(precision).into())
 }
 

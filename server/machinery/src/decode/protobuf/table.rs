@@ -291,7 +291,7 @@ mod tests {
             let mut names = names(table, place);
             // The envelope has these two.
             let own: Vec<&str> = of_document
-                .map(String::as_str)
+                .map(|name| name.as_str())
                 .filter(|name| !matches!(*name, "apiVersion" | "kind") || names.contains(name))
                 .collect();
             names.retain(|name| own.contains(name) || !matches!(*name, "apiVersion" | "kind"));

@@ -1,9 +1,8 @@
 //! Bodies as clients send them.
 
-use serde_json::json;
-
 use super::super::{Decoded, Media, decode};
 use super::*;
+use crate::json::json;
 use crate::status::Status;
 
 /// A field with bytes, written by hand.

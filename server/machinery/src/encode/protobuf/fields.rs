@@ -14,7 +14,7 @@ use serde_json::value::RawValue;
 
 use super::plan::{Field, One, Plan, Span, varint, varint_length};
 use crate::decode::protobuf::table::{Form, Kept, Type};
-use crate::decode::time::{Precision, Time};
+use crate::time::{Precision, Time};
 
 /// Seconds of Go's zero time: the beginning of the year 1.
 const ZERO_TIME: i64 = -62_135_596_800;

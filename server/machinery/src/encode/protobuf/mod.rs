@@ -61,7 +61,7 @@ impl Typed {
             };
             known.chain(metadata).filter_map(typed).collect()
         });
-        KNOWN.get(&format!("{api_version} {kind}"))
+        KNOWN.get(&[api_version, " ", kind].concat())
     }
 
     fn new(api_version: &str, kind: &str, place: usize) -> Self {

@@ -2,10 +2,9 @@
 
 use std::io::Read as _;
 
-use serde_json::{Value, json};
-
 use super::*;
 use crate::decode::{Media, decode};
+use crate::json::{Value, json};
 
 /// JSON of objects, and the protobuf that apimachinery 0.37.2 made of it. Of each kind there is one object with nothing
 /// set, one whose pointers point to zeros, one with half of its fields, and one with all of them; then come metadata

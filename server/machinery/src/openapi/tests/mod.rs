@@ -50,7 +50,7 @@ fn references_resolve_and_no_schema_is_unused() {
             .into_iter()
             .map(|one| one.strip_prefix("#/components/schemas/").unwrap())
             .collect();
-        let known: HashSet<&str> = schemas.keys().map(String::as_str).collect();
+        let known: HashSet<&str> = schemas.keys().map(|name| name.as_str()).collect();
         assert_eq!(referred, known, "{name}");
     }
 }

@@ -3,11 +3,10 @@
 use std::collections::{HashMap, HashSet};
 use std::mem::discriminant;
 
-use serde_json::Value;
-
 use super::{
     Known, PATCH, go_list, go_map, inapplicable, merge_map, plain_item, unknown_directive,
 };
+use crate::json::Value;
 use crate::status::Status;
 
 /// Merges the items of a patch into a list. Returns the merged list, with new items last, and the items of the patch

@@ -14,9 +14,8 @@ mod list;
 use std::cell::Cell;
 use std::collections::HashSet;
 
-use serde_json::{Map, Value};
-
 use super::{cannot_unmarshal, inapplicable};
+use crate::json::{Map, Text, Value};
 use crate::schema::{Schema, Schemas, Shape};
 use crate::status::{Reason, Status};
 
@@ -133,11 +132,7 @@ fn size(value: &Value) -> usize {
     size_of::<Value>() + inner
 }
 
-fn merge_map(
-    known: Known<'_>,
-    original: &mut Map<String, Value>,
-    patch: &Map<String, Value>,
-) -> Result<(), Status> {
+fn merge_map(known: Known<'_>, original: &mut Map, patch: &Map) -> Result<(), Status> {
     match patch.get(PATCH).map(Value::as_str) {
         None | Some(Some("merge")) => {}
         Some(Some("replace")) => {
@@ -185,7 +180,7 @@ fn merge_map(
 
 fn merge_field(
     known: Known<'_>,
-    original: &mut Map<String, Value>,
+    original: &mut Map,
     name: &str,
     value: &Value,
 ) -> Result<(), Status> {
@@ -204,7 +199,7 @@ fn merge_field(
         }
         _ => match plain(value) {
             Some(value) => {
-                original.insert(name.to_owned(), value);
+                original.insert(name, value);
             }
             None => {
                 original.remove(name);
@@ -217,8 +212,8 @@ fn merge_field(
 /// Merges a list whose order the patch gives.
 fn merge_ordered(
     known: Known<'_>,
-    original: &mut Map<String, Value>,
-    patch: &Map<String, Value>,
+    original: &mut Map,
+    patch: &Map,
     field: &str,
     order: &[Value],
 ) -> Result<(), Status> {
@@ -248,15 +243,12 @@ fn merge_ordered(
         }
     };
     let sorted = list::in_order(merged, order, live.unwrap_or(empty), key)?;
-    original.insert(field.to_owned(), Value::Array(sorted));
+    original.insert(field, Value::Array(sorted));
     Ok(())
 }
 
 /// Removes all fields but those that the patch says to retain.
-fn retain_keys(
-    original: &mut Map<String, Value>,
-    patch: &Map<String, Value>,
-) -> Result<(), Status> {
+fn retain_keys(original: &mut Map, patch: &Map) -> Result<(), Status> {
     let Some(retained) = patch.get(RETAIN_KEYS) else {
         return Ok(());
     };
@@ -264,7 +256,7 @@ fn retain_keys(
     let retained = retained.as_array().ok_or_else(bad_format)?;
     let retained: HashSet<&str> = retained.iter().filter_map(Value::as_str).collect();
     let is_retained = |name: &str| retained.contains(name);
-    let contradicts = |(name, value): (&String, &Value)| {
+    let contradicts = |(name, value): (&Text, &Value)| {
         !value.is_null() && !is_directive(name) && !is_retained(name)
     };
     if patch.iter().any(contradicts) {
@@ -297,7 +289,7 @@ fn is_directive(name: &str) -> bool {
 }
 
 /// Whether [`merge_ordered`] has taken care of a field.
-fn is_ordered(name: &str, value: &Value, patch: &Map<String, Value>) -> bool {
+fn is_ordered(name: &str, value: &Value, patch: &Map) -> bool {
     !value.is_null() && patch.contains_key(&format!("{SET_ORDER}/{name}"))
 }
 
@@ -314,7 +306,7 @@ fn plain(value: &Value) -> Option<Value> {
     }
 }
 
-fn plain_map(fields: &Map<String, Value>) -> Map<String, Value> {
+fn plain_map(fields: &Map) -> Map {
     fields
         .iter()
         .filter(|(name, value)| !value.is_null() && !is_directive(name))
@@ -340,7 +332,7 @@ fn as_list(value: &Value) -> Result<&[Value], Status> {
     }
 }
 
-fn unknown_directive(patch: &Map<String, Value>) -> Status {
+fn unknown_directive(patch: &Map) -> Status {
     let directive = go_text(&patch[PATCH]);
     Status::bad_request(format!(
         "unknown patch type: {directive} in map: {}",
@@ -365,7 +357,7 @@ fn go_type(value: &Value) -> &'static str {
 pub(super) fn go_text(value: &Value) -> String {
     match value {
         Value::Null => "<nil>".to_owned(),
-        Value::String(text) => text.clone(),
+        Value::String(text) => text.to_string(),
         Value::Array(items) => go_list(items),
         Value::Object(fields) => go_map(fields),
         other => other.to_string(),
@@ -377,7 +369,7 @@ fn go_list(items: &[Value]) -> String {
     format!("[{}]", items.join(" "))
 }
 
-fn go_map(fields: &Map<String, Value>) -> String {
+fn go_map(fields: &Map) -> String {
     let fields: Vec<String> = fields
         .iter()
         .map(|(name, value)| format!("{name}:{}", go_text(value)))

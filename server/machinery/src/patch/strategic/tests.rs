@@ -1,8 +1,7 @@
 //! Directives one by one, patches that kubectl and controllers send, and differences of random objects.
 
-use serde_json::json;
-
 use super::*;
+use crate::json::json;
 
 /// Applies a patch to an object of a kind.
 #[track_caller]
@@ -641,10 +640,10 @@ mod difference {
         }
     }
 
-    fn maps(known: Known<'_>, from: &Value, to: &Value, retains_keys: bool) -> Map<String, Value> {
+    fn maps(known: Known<'_>, from: &Value, to: &Value, retains_keys: bool) -> Map {
         let (from, to) = (from.as_object().unwrap(), to.as_object().unwrap());
         let mut patch = Map::new();
-        for name in from.keys().filter(|name| !to.contains_key(*name)) {
+        for name in from.keys().filter(|name| !to.contains_key(name)) {
             patch.insert(name.clone(), Value::Null);
         }
         for (name, new) in to {
@@ -665,18 +664,12 @@ mod difference {
             }
         }
         if retains_keys && !patch.is_empty() {
-            patch.insert(RETAIN_KEYS.into(), to.keys().map(String::as_str).collect());
+            patch.insert(RETAIN_KEYS, to.keys().cloned().collect());
         }
         patch
     }
 
-    fn lists(
-        known: Known<'_>,
-        name: &str,
-        old: &[Value],
-        new: &[Value],
-        patch: &mut Map<String, Value>,
-    ) {
+    fn lists(known: Known<'_>, name: &str, old: &[Value], new: &[Value], patch: &mut Map) {
         let rules = &known.schema.unwrap().patch;
         let Some(key) = rules.merge_key.as_deref() else {
             let missing = |of: &[Value], from: &[Value]| -> Vec<Value> {
@@ -690,7 +683,7 @@ mod difference {
                 format!("{DELETE_FROM_LIST}/{name}"),
                 json!(missing(old, new)),
             );
-            patch.insert(name.to_owned(), json!(missing(new, old)));
+            patch.insert(name, json!(missing(new, old)));
             return;
         };
         let find = |list: &[Value], wanted: &Value| {
@@ -703,7 +696,7 @@ mod difference {
                 Some(before) if before == *item => {}
                 Some(before) => {
                     let mut change = maps(known.items(), &before, item, rules.retains_keys);
-                    change.insert(key.to_owned(), item[key].clone());
+                    change.insert(key, item[key].clone());
                     items.push(Value::Object(change));
                 }
             }
@@ -713,7 +706,7 @@ mod difference {
         }
         let order: Vec<Value> = new.iter().map(|item| json!({ key: item[key] })).collect();
         patch.insert(format!("{SET_ORDER}/{name}"), json!(order));
-        patch.insert(name.to_owned(), json!(items));
+        patch.insert(name, json!(items));
     }
 
     #[test]

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
-use serde_json::Map;
 
 use super::*;
 use crate::defaults;
+use crate::json::Map;
 use crate::kind::Kinds;
 
 const CASES: &str = include_str!("cases.yaml");
@@ -15,7 +15,7 @@ const CASES: &str = include_str!("cases.yaml");
 #[serde(deny_unknown_fields)]
 struct Case {
     /// Values by their places, such as `spec/ports/0/name`; null removes a field or an item.
-    set: Map<String, Value>,
+    set: Map,
     /// `change` if the object replaces the good one, `status` if only its status does; otherwise it is new.
     #[serde(default)]
     r#as: String,

@@ -1,8 +1,7 @@
 //! Rules of nodes, roles, scaling and the small kinds.
 
-use serde_json::json;
-
 use super::*;
+use crate::json::json;
 
 #[test]
 fn some_fields_of_a_node_cannot_be_changed() {

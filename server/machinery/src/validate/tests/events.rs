@@ -1,8 +1,7 @@
 //! Rules of events, of both groups.
 
-use serde_json::json;
-
 use super::*;
+use crate::json::json;
 
 #[test]
 fn an_event_is_in_the_namespace_of_its_object() {

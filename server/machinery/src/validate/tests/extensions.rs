@@ -1,8 +1,7 @@
 //! Rules for kinds that extend the API.
 
-use serde_json::json;
-
 use super::*;
+use crate::json::json;
 
 #[test]
 fn api_services_need_a_matching_name() {

@@ -10,9 +10,8 @@ mod pods;
 mod storage;
 mod workloads;
 
-use serde_json::{Value, json};
-
 use super::*;
+use crate::json::{Value, json};
 use crate::status::FieldError;
 
 /// One good object of each kind, as it is after defaults are filled in.
@@ -287,7 +286,7 @@ fn kind_of(object: &Value) -> Kind {
         "group": group, "version": version, "kind": object["kind"], "plural": "x", "names": names,
         "namespaced": object["metadata"]["namespace"].is_string(),
     });
-    serde_json::from_value(row).unwrap()
+    serde::Deserialize::deserialize(&row).unwrap()
 }
 
 fn lines(errors: &[FieldError]) -> Vec<String> {
@@ -307,7 +306,7 @@ fn edited(kind: &str, edits: &[(&str, Value)]) -> Value {
             .unwrap_or_else(|| panic!("{kind} has {pointer}"));
         match parent {
             Value::Object(fields) if value.is_null() => drop(fields.remove(name)),
-            Value::Object(fields) => drop(fields.insert(name.to_owned(), value.clone())),
+            Value::Object(fields) => drop(fields.insert(name, value.clone())),
             Value::Array(items) if name == "-" => items.push(value.clone()),
             Value::Array(items) => items[name.parse::<usize>().unwrap()] = value.clone(),
             _ => panic!("{kind} has {pointer}"),

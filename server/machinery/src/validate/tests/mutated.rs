@@ -1,8 +1,7 @@
 //! Objects that were changed at random: no rule panics.
 
-use serde_json::{Value, json};
-
 use super::*;
+use crate::json::{Value, json};
 
 /// Numbers that look random, the same for the same seed.
 struct Dice(u64);
@@ -38,7 +37,7 @@ impl Dice {
             2 => json!([i64::MIN, -1, 0, 1, 70_000, i64::MAX][self.below(6)]),
             3 => json!([0.5, -1e300, 1e300][self.below(3)]),
             4 => json!([texts[self.below(texts.len())], {}]),
-            5 => json!({ texts[self.below(texts.len())]: texts[self.below(texts.len())] }),
+            5 => json!({ (texts[self.below(texts.len())]): texts[self.below(texts.len())] }),
             6 => json!("x".repeat(300)),
             _ => json!(texts[self.below(texts.len())]),
         }

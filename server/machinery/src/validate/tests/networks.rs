@@ -1,8 +1,7 @@
 //! Rules for services, endpoints, ingresses and network policies.
 
-use serde_json::json;
-
 use super::*;
+use crate::json::json;
 
 #[test]
 fn a_service_needs_valid_and_unique_ports() {

@@ -1,8 +1,7 @@
 //! Rules of pods and their containers.
 
-use serde_json::json;
-
 use super::*;
+use crate::json::json;
 
 #[test]
 fn a_pod_needs_containers_with_a_name_and_an_image() {

@@ -1,8 +1,7 @@
 //! Rules for kinds that hold data: config, secrets, volumes and claims.
 
-use serde_json::json;
-
 use super::*;
+use crate::json::json;
 
 #[test]
 fn config_maps_need_valid_keys_and_have_a_maximum_size() {

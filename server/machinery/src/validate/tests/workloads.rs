@@ -1,8 +1,7 @@
 //! Rules for kinds that make pods: sets, deployments, jobs.
 
-use serde_json::json;
-
 use super::*;
+use crate::json::json;
 
 #[test]
 fn the_selector_of_a_workload_must_match_its_template() {

@@ -11,9 +11,9 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use machinery::access::audit::{Choice, Level, Policy, Stage};
 use machinery::access::{Action, User};
 use machinery::decode::{Media, decode};
+use machinery::json::{Value, json};
 use machinery::schema::Schemas;
 use machinery::status::Status;
-use serde_json::{Value, json};
 
 use self::file::Rotating;
 use super::{AuditSettings, read};
@@ -94,9 +94,10 @@ impl Audit {
             .collect();
         sources.push(peer.address.ip());
         let mut event = json!({
-            "kind": "Event", "apiVersion": "audit.k8s.io/v1", "level": choice.level, "auditID": asked.id.to_str().ok(),
+            "kind": "Event", "apiVersion": "audit.k8s.io/v1", "level": Value::of(&choice.level), "auditID": asked.id.to_str().ok(),
             "requestURI": short(asked.uri.path_and_query().map_or("", |all| all.as_str())), "verb": action.verb,
-            "user": user.unwrap_or(&nobody), "sourceIPs": sources, "userAgent": header("user-agent").unwrap_or_default(),
+            "user": Value::of(user.unwrap_or(&nobody)), "sourceIPs": Value::of(&sources),
+            "userAgent": header("user-agent").unwrap_or_default(),
             "requestReceivedTimestamp": precise(SystemTime::now() - asked.began.elapsed()),
         });
         if action.path.is_none() {
@@ -141,7 +142,7 @@ impl Trail {
 
     pub(crate) fn impersonated(&mut self, user: &User) {
         if let Some(open) = &mut self.0 {
-            open.event["impersonatedUser"] = json!(user);
+            open.event["impersonatedUser"] = Value::of(user);
         }
     }
 
@@ -213,7 +214,7 @@ impl Trail {
 impl Open {
     fn write(&mut self, stage: Stage) {
         if !self.choice.omitted.contains(&stage) {
-            self.event["stage"] = json!(stage);
+            self.event["stage"] = Value::of(&stage);
             self.event["stageTimestamp"] = precise(SystemTime::now()).into();
             self.queue.add(&format!("{}\n", self.event), false);
         }

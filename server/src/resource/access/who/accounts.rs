@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use machinery::access::rbac::Source;
 use machinery::access::{CREDENTIAL, User};
+use machinery::json::Value;
 use machinery::status::Status;
 use machinery::table::seconds;
 use parking_lot::Mutex;
-use serde_json::Value;
 
 use super::bootstrap::entry;
 use super::{Digest, Known, LEEWAY, Proof, Settings, audiences, digest_of, in_time, read};

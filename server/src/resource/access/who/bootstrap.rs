@@ -3,8 +3,8 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use machinery::access::User;
+use machinery::json::Value;
 use machinery::table::seconds;
-use serde_json::Value;
 
 use super::{Known, Proof, digest_of};
 use crate::resource::access::related::rest_on;

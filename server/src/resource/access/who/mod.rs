@@ -19,9 +19,10 @@ use http::header::AUTHORIZATION;
 use machinery::access::claims::{Configuration, Mapper};
 use machinery::access::escalation::quoted;
 use machinery::access::{ANONYMOUS, MASTERS, User};
+use machinery::json::{Value, json};
 use parking_lot::RwLock;
 use ring::digest;
-use serde_json::{Value, json};
+use serde::Deserialize as _;
 
 use self::accounts::Accounts;
 use self::oidc::Issuer;
@@ -273,7 +274,7 @@ impl Api {
             .call_in_turn(&self.registry, PATIENCE, &review)
             .await?;
         let status = &answer["status"];
-        let user: User = serde_json::from_value(status["user"].clone()).unwrap_or_default();
+        let user = User::deserialize(&status["user"]).unwrap_or_default();
         if status["authenticated"] != true || user.name.is_empty() {
             return Err(status["error"].as_str().unwrap_or_default().to_owned());
         }

@@ -5,9 +5,8 @@ mod names;
 mod schemas;
 mod versions;
 
-use serde_json::{Value, json};
-
 use super::*;
+use crate::json::{Value, json};
 
 /// A good definition with one version.
 const GOOD: &str = r#"

@@ -1,5 +1,20 @@
 //! Points in time as Kubernetes writes them: RFC 3339, in UTC, in whole seconds or in microseconds.
 
+use crate::json::{Text, Value};
+
+/// Seconds since 1970 as RFC 3339.
+pub fn timestamp(seconds: i64) -> Text {
+    Time::new(seconds, 0).write(Precision::Seconds)
+}
+
+/// Writes a time in its standard form. Other values stay as they are.
+pub(crate) fn normalise(value: &mut Value, precision: Precision) {
+    // In this form, any fraction is read.
+    if let Some(Ok(time)) = value.as_str().map(|text| parse(text, Precision::Seconds)) {
+        *value = time.write(precision).into();
+    }
+}
+
 /// How exact a time is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Precision {
@@ -39,6 +54,15 @@ enum Fault<'t> {
 }
 
 impl Time {
+    /// As in Go, there may be more nanoseconds than a second has.
+    pub(crate) fn new(seconds: i64, nanoseconds: u32) -> Self {
+        const SECOND: u32 = 1_000_000_000;
+        Self {
+            seconds: seconds.saturating_add(i64::from(nanoseconds / SECOND)),
+            nanoseconds: nanoseconds % SECOND,
+        }
+    }
+
     /// Reads RFC 3339 as Go does. Fails with Go's words.
     pub(crate) fn read(text: &str, precision: Precision) -> Result<Self, String> {
         parse(text, precision).map_err(|fault| match fault {
@@ -52,17 +76,43 @@ impl Time {
     }
 
     /// `2006-01-02T15:04:05Z`.
-    pub(crate) fn write(self, precision: Precision) -> String {
+    pub(crate) fn write(self, precision: Precision) -> Text {
         let (day, second) = (
             self.seconds.div_euclid(86_400),
             self.seconds.rem_euclid(86_400),
         );
         let (year, month, day) = date(day);
         let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
-        let start = format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}");
-        match precision {
-            Precision::Seconds => start + "Z",
-            Precision::Microseconds => format!("{start}.{:06}Z", self.nanoseconds / 1000),
+        // A pod has ten times, and `format!` would take longer than all other work on them.
+        let mut form = *b"0000-00-00T00:00:00.000000Z";
+        let micros = i64::from(self.nanoseconds / 1000);
+        for (end, mut number) in [
+            (4, year % 10_000),
+            (7, month),
+            (10, day),
+            (13, hour),
+            (16, minute),
+            (19, second),
+            (26, micros),
+        ] {
+            for digit in form[..end]
+                .iter_mut()
+                .rev()
+                .take_while(|byte| **byte == b'0')
+            {
+                *digit += (number % 10).unsigned_abs().to_le_bytes()[0];
+                number /= 10;
+            }
+        }
+        let mut form = &mut form[..];
+        if precision == Precision::Seconds {
+            form = &mut form[..20];
+            form[19] = b'Z';
+        }
+        let form = str::from_utf8(form).unwrap_or_default();
+        match year {
+            0..=9999 => form.into(),
+            _ => format!("{year:04}{}", &form[4..]).into(),
         }
     }
 }
@@ -178,7 +228,7 @@ fn is_leap(year: i64) -> bool {
     year % 4 == 0 && (year % 100 != 0 || year % 400 == 0)
 }
 
-fn days_of(month: i64, year: i64) -> i64 {
+pub(crate) fn days_of(month: i64, year: i64) -> i64 {
     match month {
         2 if is_leap(year) => 29,
         2 => 28,
@@ -188,7 +238,7 @@ fn days_of(month: i64, year: i64) -> i64 {
 }
 
 /// Days since 1970. Years are counted from March, so that the leap day comes last.
-fn days(year: i64, month: i64, day: i64) -> i64 {
+pub(crate) fn days(year: i64, month: i64, day: i64) -> i64 {
     let year = if month <= 2 { year - 1 } else { year };
     let months_since_march = (month + 9) % 12;
     let day_of_year = (153 * months_since_march + 2) / 5 + day - 1;
@@ -198,31 +248,26 @@ fn days(year: i64, month: i64, day: i64) -> i64 {
 
 /// Year, month and day, from days since 1970.
 fn date(days: i64) -> (i64, i64, i64) {
-    // Begin with a year that is never too late, and go forward until it is right.
-    let longest = if days < 0 { 365 } else { 366 };
-    let mut year = 1970 + days.div_euclid(longest);
-    while self::days(year + 1, 1, 1) <= days {
-        let missing = days - self::days(year + 1, 1, 1);
-        year += 1 + missing / 366;
-    }
-    let mut day = days - self::days(year, 1, 1) + 1;
-    let mut month = 1;
-    while day > days_of(month, year) {
-        day -= days_of(month, year);
-        month += 1;
-    }
-    (year, month, day)
+    // Days since 1 March of the year 0, in eras of 400 years.
+    let days = days + 719_468;
+    let (era, day) = (days.div_euclid(146_097), days.rem_euclid(146_097));
+    let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
+    let day = day - (year * 365 + year / 4 - year / 100);
+    let months = (5 * day + 2) / 153;
+    let month = (months + 2) % 12 + 1;
+    let year = era * 400 + year + i64::from(month < 3);
+    (year, month, day - (153 * months + 2) / 5 + 1)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn seconds(text: &str) -> Result<String, String> {
+    fn seconds(text: &str) -> Result<Text, String> {
         Time::read(text, Precision::Seconds).map(|time| time.write(Precision::Seconds))
     }
 
-    fn micros(text: &str) -> Result<String, String> {
+    fn micros(text: &str) -> Result<Text, String> {
         Time::read(text, Precision::Microseconds).map(|time| time.write(Precision::Microseconds))
     }
 
@@ -239,9 +284,17 @@ mod tests {
             ("9999-12-31T23:59:59Z", "9999-12-31T23:59:59Z"),
             ("1970-01-01T00:00:00Z", "1970-01-01T00:00:00Z"),
             ("1969-12-31T23:59:59Z", "1969-12-31T23:59:59Z"),
+            ("9999-12-31T23:00:00-02:00", "10000-01-01T01:00:00Z"),
+            ("0000-01-01T00:00:00+02:00", "-001-12-31T22:00:00Z"),
         ] {
             assert_eq!(seconds(text).as_deref(), Ok(kept));
         }
+    }
+
+    #[test]
+    fn too_many_nanoseconds_become_seconds() {
+        let time = Time::new(59, 1_500_000_000).write(Precision::Microseconds);
+        assert_eq!(time, "1970-01-01T00:01:00.500000Z");
     }
 
     #[test]
@@ -250,6 +303,42 @@ mod tests {
             let (year, month, of_month) = date(day);
             assert_eq!(days(year, month, of_month), day);
             assert!((1..=days_of(month, year)).contains(&of_month));
+        }
+    }
+
+    fn normalised(text: &str, precision: Precision) -> Value {
+        let mut value = Value::from(text);
+        normalise(&mut value, precision);
+        value
+    }
+
+    #[test]
+    fn the_standard_form_of_a_micro_time_has_six_digits() {
+        for (text, written) in [
+            ("2026-08-01T10:00:00Z", "2026-08-01T10:00:00.000000Z"),
+            (
+                "2026-08-01T10:00:00.1234567Z",
+                "2026-08-01T10:00:00.123456Z",
+            ),
+        ] {
+            assert_eq!(normalised(text, Precision::Microseconds), written);
+        }
+    }
+
+    #[test]
+    fn text_that_is_not_a_time_is_kept_unchanged() {
+        for text in [
+            "",
+            "yesterday",
+            "2026-13-01T10:00:00Z",
+            "2025-02-29T10:00:00Z",
+            "2026-08-01 10:00:00Z",
+            "2026-08-01T10:00:00",
+            "2026-08-01T10:00:00.Z",
+            "2026-08-01T10:00:00+0200",
+            "2026-08-01T10:00:00é",
+        ] {
+            assert_eq!(normalised(text, Precision::Seconds), text);
         }
     }
 

@@ -1,0 +1,164 @@
+//! Makes trees from values of Rust.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Map, Number, Text, Value};
+
+/// A tree, written as JSON with expressions of Rust in it. The expressions are copied. A name that is more than one word
+/// needs parentheses.
+#[macro_export]
+#[doc(hidden)]
+macro_rules! json_tree {
+    (@items [$($done:expr),*]) => { ::std::vec![$($done),*] };
+    (@items [$($done:expr),*] $item:tt $(, $($rest:tt)*)?) => {
+        $crate::json_tree!(@items [$($done,)* $crate::json_tree!($item)] $($($rest)*)?)
+    };
+    (@items [$($done:expr),*] $item:expr $(, $($rest:tt)*)?) => {
+        $crate::json_tree!(@items [$($done,)* $crate::json_tree!($item)] $($($rest)*)?)
+    };
+
+    (@fields $map:ident) => {};
+    (@fields $map:ident ($name:expr) : $($rest:tt)*) => { $crate::json_tree!(@field $map $name, $($rest)*) };
+    (@fields $map:ident $name:tt : $($rest:tt)*) => { $crate::json_tree!(@field $map $name, $($rest)*) };
+    (@field $map:ident $name:expr, $value:tt $(, $($rest:tt)*)?) => {
+        $map.insert($name, $crate::json_tree!($value));
+        $crate::json_tree!(@fields $map $($($rest)*)?);
+    };
+    (@field $map:ident $name:expr, $value:expr $(, $($rest:tt)*)?) => {
+        $map.insert($name, $crate::json_tree!($value));
+        $crate::json_tree!(@fields $map $($($rest)*)?);
+    };
+
+    (null) => { $crate::json::Value::Null };
+    ([$($items:tt)*]) => { $crate::json::Value::Array($crate::json_tree!(@items [] $($items)*)) };
+    ({}) => { $crate::json::Value::Object($crate::json::Map::new()) };
+    ({$($fields:tt)+}) => {{
+        let mut map = $crate::json::Map::new();
+        $crate::json_tree!(@fields map $($fields)+);
+        $crate::json::Value::Object(map)
+    }};
+    ($other:expr) => { $crate::json::ToJson::to_json(&$other) };
+}
+
+/// What can stand in [`json!`](super::json).
+pub trait ToJson {
+    /// A copy as a tree.
+    fn to_json(&self) -> Value;
+}
+
+/// Defines how values of some types become trees, whether they are owned or borrowed.
+macro_rules! simple {
+    ($($($type:ty),* => |$value:ident| $tree:expr;)*) => {$($(
+        impl From<$type> for Value {
+            #[inline]
+            fn from($value: $type) -> Self {
+                $tree
+            }
+        }
+
+        impl ToJson for $type {
+            fn to_json(&self) -> Value {
+                self.clone().into()
+            }
+        }
+    )*)*};
+}
+
+simple! {
+    bool => |value| Self::Bool(value);
+    u8, u16, u32, u64, usize, i32, i64 => |number| Self::Number(number.into());
+    Number => |number| Self::Number(number);
+    f64 => |number| Number::from_f64(number).map_or(Self::Null, Self::Number);
+    String, Cow<'_, str> => |text| Self::String(text.into());
+    Text => |text| Self::String(text);
+    Map => |fields| Self::Object(fields);
+}
+
+impl From<&str> for Value {
+    #[inline]
+    fn from(text: &str) -> Self {
+        Self::String(text.into())
+    }
+}
+
+impl<T: Into<Self>> From<Vec<T>> for Value {
+    fn from(items: Vec<T>) -> Self {
+        items.into_iter().collect()
+    }
+}
+
+impl<T: Into<Self>> From<Option<T>> for Value {
+    fn from(value: Option<T>) -> Self {
+        value.map_or(Self::Null, Into::into)
+    }
+}
+
+impl<T: Into<Self>> FromIterator<T> for Value {
+    fn from_iter<I: IntoIterator<Item = T>>(items: I) -> Self {
+        Self::Array(items.into_iter().map(Into::into).collect())
+    }
+}
+
+impl<N: Into<Text>, T: Into<Self>> FromIterator<(N, T)> for Value {
+    fn from_iter<I: IntoIterator<Item = (N, T)>>(fields: I) -> Self {
+        let fields = fields.into_iter().map(|(name, value)| (name, value.into()));
+        Self::Object(fields.collect())
+    }
+}
+
+impl ToJson for Value {
+    fn to_json(&self) -> Value {
+        self.clone()
+    }
+}
+
+impl ToJson for str {
+    fn to_json(&self) -> Value {
+        self.into()
+    }
+}
+
+impl<T: ToJson + ?Sized> ToJson for &T {
+    fn to_json(&self) -> Value {
+        (**self).to_json()
+    }
+}
+
+impl<T: ToJson> ToJson for Option<T> {
+    fn to_json(&self) -> Value {
+        self.as_ref().map_or(Value::Null, T::to_json)
+    }
+}
+
+impl<T: ToJson> ToJson for [T] {
+    fn to_json(&self) -> Value {
+        self.iter().map(T::to_json).collect()
+    }
+}
+
+impl<T: ToJson, const N: usize> ToJson for [T; N] {
+    fn to_json(&self) -> Value {
+        self[..].to_json()
+    }
+}
+
+impl<T: ToJson> ToJson for Vec<T> {
+    fn to_json(&self) -> Value {
+        self[..].to_json()
+    }
+}
+
+impl<T: ToJson> ToJson for BTreeSet<T> {
+    fn to_json(&self) -> Value {
+        self.iter().map(T::to_json).collect()
+    }
+}
+
+impl<N: AsRef<str>, T: ToJson> ToJson for BTreeMap<N, T> {
+    fn to_json(&self) -> Value {
+        self.iter()
+            .map(|(name, value)| (name.as_ref(), value.to_json()))
+            .collect()
+    }
+}
