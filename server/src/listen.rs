@@ -26,6 +26,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http::{Request, Response, StatusCode};
 use hyper::rt::Executor;
 use hyper::service::service_fn;
@@ -280,6 +281,26 @@ pub trait Serve: Send + Sync + 'static {
     ) -> impl Future<Output = Response<Body>> + Send;
 }
 
+/// [`Serve`] with its future in a box. So HTTP is compiled once, and not once for each service. The future needs the box
+/// anyway: it has some kilobytes, and would be copied four times on the way to its task.
+trait ServeBoxed: Send + Sync {
+    fn respond<'a>(
+        &'a self,
+        peer: &'a Peer,
+        request: Request<Arriving>,
+    ) -> BoxFuture<'a, Response<Body>>;
+}
+
+impl<S: Serve> ServeBoxed for S {
+    fn respond<'a>(
+        &'a self,
+        peer: &'a Peer,
+        request: Request<Arriving>,
+    ) -> BoxFuture<'a, Response<Body>> {
+        Box::pin(Serve::respond(self, peer, request))
+    }
+}
+
 /// Sockets that are being served.
 pub struct Listeners {
     bound: Vec<Bound>,
@@ -288,9 +309,9 @@ pub struct Listeners {
 }
 
 /// What all connections of a listener share.
-struct Shared<S> {
+struct Shared {
     tls: Option<Arc<Tls>>,
-    service: Arc<S>,
+    service: Arc<dyn ServeBoxed>,
     options: Options,
     places: Arc<Places>,
     budget: Arc<Budget>,
@@ -359,10 +380,10 @@ impl Listeners {
     }
 }
 
-async fn accept<S: Serve>(
+async fn accept(
     socket: Listening,
     speech: Speech,
-    shared: Arc<Shared<S>>,
+    shared: Arc<Shared>,
     shards: Vec<Handle>,
     mut turn: usize,
 ) {
@@ -408,8 +429,8 @@ async fn accept<S: Serve>(
 }
 
 /// Moves a connection to its shard.
-fn hand_over<S: Serve>(
-    shared: &Arc<Shared<S>>,
+fn hand_over(
+    shared: &Arc<Shared>,
     place: Place,
     (stream, address, speech): (Raw, SocketAddr, Speech),
     shard: &Handle,
@@ -428,7 +449,7 @@ fn hand_over<S: Serve>(
     Ok(())
 }
 
-impl<S> Shared<S> {
+impl Shared {
     /// Logs why a connection was refused. Clients that only go away again are not worth a warning.
     fn tell_refusal(&self, error: &io::Error, address: SocketAddr) {
         let mut told = self.told.lock();
@@ -442,8 +463,8 @@ impl<S> Shared<S> {
     }
 }
 
-async fn serve<S: Serve>(
-    shared: &Arc<Shared<S>>,
+async fn serve(
+    shared: &Arc<Shared>,
     place: &Place,
     (stream, address, speech): (Raw, SocketAddr, Speech),
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
@@ -471,8 +492,7 @@ async fn serve<S: Serve>(
             let response = if busy.is_too_much() {
                 too_many()
             } else {
-                // Its state is some kilobytes. Outside of a box, it would be copied four times on the way to its task.
-                Box::pin(service.respond(peer, request)).await
+                service.respond(peer, request).await
             };
             Ok::<_, Infallible>(response.map(|body| Answer::new(body, busy)))
         }

@@ -13,6 +13,7 @@ mod election;
 mod ending;
 pub mod error;
 mod follow;
+mod frames;
 mod guard;
 mod hash;
 pub mod health;
@@ -52,7 +53,9 @@ pub use codec::Body;
 pub use error::Status;
 pub use rpcs::{Rpc, Rule};
 
-use codec::{Inbound, Pieces};
+pub(crate) use frames::Frames;
+
+use codec::Pieces;
 use defragment::Defragments;
 use ending::{Cuts, Ending};
 use offload::Offload;
@@ -308,10 +311,7 @@ impl Service {
     }
 
     /// Answers a gRPC call, whose frames come from the wire or from the JSON gateway.
-    pub(crate) async fn grpc<B>(&self, peer: &Peer, request: Request<B>) -> Response<Body>
-    where
-        B: Inbound + Send + 'static,
-    {
+    pub(crate) async fn grpc(&self, peer: &Peer, request: Request<Frames>) -> Response<Body> {
         if request.method() != HttpMethod::POST {
             let mut response = Response::new(Body::Empty);
             *response.status_mut() = http::StatusCode::METHOD_NOT_ALLOWED;
@@ -395,21 +395,22 @@ impl Service {
     }
 
     /// Reads the one message of a call, passes it to the handler, and counts the call.
-    async fn unary<B, M, H>(
+    async fn unary<M, H>(
         &self,
         rpc: Rpc,
         peer: &Peer,
-        request: Request<B>,
+        request: Request<Frames>,
         handler: H,
     ) -> Response<Body>
     where
-        B: Inbound,
         M: Message + Default,
         H: AsyncFnOnce(&Self, &Context, M) -> Result<Outcome, Status>,
     {
         let method = self.counters(rpc);
         let mut call = method.begin();
-        let outcome = match self.open(rpc, peer, request).await {
+        let decode =
+            |(context, encoded)| Ok((context, M::decode(encoded).map_err(|_| error::MALFORMED)?));
+        let outcome = match self.open(rpc, peer, request).await.and_then(decode) {
             Ok((context, message)) => {
                 let outcome = match self.admit(rpc, &context).await {
                     Ok(()) => handler(self, &context, message).await,
@@ -440,17 +441,13 @@ impl Service {
         }
     }
 
-    /// Everything before the handler: metadata, then the message.
-    async fn open<B, M>(
+    /// Everything before the handler: metadata, then the encoded message.
+    async fn open(
         &self,
         rpc: Rpc,
         peer: &Peer,
-        request: Request<B>,
-    ) -> Result<(Context, M), Status>
-    where
-        B: Inbound,
-        M: Message + Default,
-    {
+        request: Request<Frames>,
+    ) -> Result<(Context, Bytes), Status> {
         let (client_timeout, token) = self.metadata(request.headers())?;
         let caller = self.caller(rpc, peer, token).await;
         let own_timeout = self.options.request_timeout;
@@ -460,7 +457,6 @@ impl Service {
         let encoded = promptly(codec::read(request.into_body(), limit), timeout).await??;
         let received = encoded.len();
         self.counters(rpc).received(received);
-        let message = M::decode(encoded).map_err(|_| error::MALFORMED)?;
         let context = Context {
             guard: self.guard_of(peer, &caller),
             call: Call::of(caller, timeout),
@@ -470,7 +466,7 @@ impl Service {
             is_client_deadline: client_timeout.is_some_and(|timeout| timeout < own_timeout),
             client_timeout,
         };
-        Ok((context, message))
+        Ok((context, encoded))
     }
 
     /// Finds out in whose name a call is made.
@@ -531,15 +527,14 @@ impl Service {
 
     /// Answers a call with many messages in both directions, until the client's deadline. `open` makes the pieces of the
     /// answer from the body of the request.
-    async fn stream<B, S>(
+    async fn stream<S>(
         &self,
         rpc: Rpc,
         peer: &Peer,
-        request: Request<B>,
-        open: impl FnOnce(&Self, B, Caller) -> Result<S, Status>,
+        request: Request<Frames>,
+        open: impl FnOnce(&Self, Frames, Caller) -> Result<S, Status>,
     ) -> Response<Body>
     where
-        B: Inbound + Send + 'static,
         S: Stream<Item = Result<Bytes, Status>> + Send + Unpin + 'static,
     {
         let mut call = self.counters(rpc).begin();
@@ -567,10 +562,12 @@ impl Service {
         }
     }
 
-    fn watch<B>(&self, inbound: B, peer: &Peer, caller: Caller) -> Result<watch::Call<B>, Status>
-    where
-        B: Inbound,
-    {
+    fn watch(
+        &self,
+        inbound: Frames,
+        peer: &Peer,
+        caller: Caller,
+    ) -> Result<watch::Call<Frames>, Status> {
         let hub = self.node.hub();
         if hub.is_full() {
             return Err(error::TOO_MANY_STREAMS);
@@ -584,7 +581,7 @@ impl Service {
 impl Serve for Service {
     async fn respond(&self, peer: &Peer, request: Request<Arriving>) -> Response<Body> {
         if is_grpc(&request) {
-            self.grpc(peer, request).await
+            self.grpc(peer, request.map(Frames::Wire)).await
         } else {
             self.http(peer, request).await
         }

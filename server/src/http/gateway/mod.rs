@@ -24,8 +24,10 @@ use tokio::time::{Instant, timeout_at};
 use tonic::Code;
 
 use self::requests::{Complaint, Requests};
-use crate::etcd::codec::{BrokenOff, PREFIX, put_prefix};
-use crate::etcd::{Body, RECEIVE_SLACK, Rpc, Service, Status, error, parse_timeout, promptly};
+use crate::etcd::codec::{BrokenOff, Inbound, PREFIX, put_prefix};
+use crate::etcd::{
+    Body, Frames, RECEIVE_SLACK, Rpc, Service, Status, error, parse_timeout, promptly,
+};
 use crate::listen::{Arriving, Peer};
 
 /// How much longer than the longest message its JSON may be: base64 takes a third more, names and blanks the rest.
@@ -146,8 +148,8 @@ impl Route {
     }
 
     /// The gRPC call that a request stands for.
-    fn call<B>(&self, metadata: HeaderMap, body: B) -> Request<B> {
-        let mut call = Request::new(body);
+    fn call(&self, metadata: HeaderMap, body: impl Inbound + Send + 'static) -> Request<Frames> {
+        let mut call = Request::new(Frames::made(body));
         *call.method_mut() = Method::POST;
         *call.uri_mut() = self.call.clone();
         *call.headers_mut() = metadata;
