@@ -1,6 +1,6 @@
 # What fields must be to be stored: rows for the objects of each kind, and for parts that are in several kinds or often
-# in one. `status` behind a kind is for writes of the status alone. Errors come in the order of the rows, and their words
-# are upstream's.
+# in one. `status` behind a kind is for writes of the status alone, and `binding` likewise. Errors come in the order of
+# the rows, and their words are upstream's.
 #
 #   at            the field, such as `spec.ports[].name`, or several with spaces between; if left out, the whole object.
 #                 `[]` is for each item of a list, `[key]` for one value of a map. A row skips a field that is not there,
@@ -18,6 +18,8 @@
 # Kinds that make pods.
 Pod:
   - {check: pod}
+Pod binding:
+  - {at: spec.nodeName, check: subdomain}
 PodTemplate:
   - {at: template!, check: template}
 ReplicationController:

@@ -119,7 +119,7 @@ pub(crate) fn embedded(metadata: &Value) -> Vec<FieldError> {
 }
 
 /// Checks a changed object: by the rules for new ones, and for changes that are not allowed. `subresource` is the one
-/// that was written, or empty. For the status, only its own rules apply. Other subresources, such as `binding` or
+/// that was written, or empty. For the status and for a binding, only their own rules apply. Other subresources, such as
 /// `ephemeralcontainers`, may change what an update may not.
 pub fn updated(kind: &Kind, new: &Value, old: &Value, subresource: &str) -> Vec<FieldError> {
     let mut report = Report::default();
@@ -144,6 +144,7 @@ pub fn updated(kind: &Kind, new: &Value, old: &Value, subresource: &str) -> Vec<
             let name = format!("{} status", rows::name_of(kind));
             rows::check_object(&name, &new, Some(&old), &mut report);
         }
+        "binding" => rows::check("Pod binding", &new, &mut report),
         // Compare the new object with itself, so that only the rules for new objects apply.
         _ => check_kind(kind, &new, Some(&new), &mut report),
     }

@@ -294,6 +294,8 @@ fn only_a_few_fields_of_a_pod_can_be_changed() {
         good("Pod"),
     );
     assert!(updated(&kind_of(&old), &new, &old, "binding").is_empty());
+    let misnamed = edited("Pod", &[("/spec/nodeName", json!("No Node"))]);
+    assert_eq!(updated(&kind_of(&old), &misnamed, &old, "binding").len(), 1);
     let held = edited(
         "Pod",
         &[("/spec/schedulingGates", json!([{ "name": "g" }]))],
