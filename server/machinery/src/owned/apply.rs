@@ -24,6 +24,7 @@ const ANNOTATIONS: usize = 256 * 1024;
 /// Here the nulls are in the values, since it matters whether an applied value has them.
 const EXACTLY: Comparer = Comparer {
     implies_nulls: false,
+    skips_stamps: false,
 };
 
 impl<'a> Writer<'a> {

@@ -162,6 +162,7 @@ impl<'a> Writer<'a> {
         let mut mine = self.entry(Operation::Update, new);
         let comparer = Comparer {
             implies_nulls: true,
+            skips_stamps: true,
         };
         let differences = self.differences(comparer, (old, new), &mine, &entries)?;
         if let Some((_, changes)) = differences.0.first() {

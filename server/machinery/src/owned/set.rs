@@ -246,6 +246,12 @@ impl Set {
                 [b'"', b'f', b':', name @ .., b'"'] if !name.contains(&b'\\') => {
                     is_leaf = false;
                     let name = &quoted[3..quoted.len() - 1];
+                    // Names are written in their order, so none of the wanted ones can follow.
+                    let is_passed =
+                        |(last, _): &(Step, Self)| last.by == By::Name && *last.text < *name;
+                    if is_last && self.below.last().is_some_and(is_passed) {
+                        break;
+                    }
                     self.place(By::Name, name)
                 }
                 _ => {

@@ -66,7 +66,10 @@ impl<'a> Writer<'a> {
         to: Version<'_>,
     ) -> Result<Cow<'v, Value>, Halt> {
         let api_version = object["apiVersion"].as_str().unwrap_or_default();
-        let Some(from) = self.version(api_version).filter(|_| !to.is(api_version)) else {
+        let Some(from) = (!to.is(api_version))
+            .then(|| self.version(api_version))
+            .flatten()
+        else {
             return Ok(Cow::Borrowed(object));
         };
         let mut new = object.clone();

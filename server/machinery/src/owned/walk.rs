@@ -120,10 +120,30 @@ impl Changes {
     }
 }
 
-/// Compares values. `implies_nulls` says that they lack the fields that upstream has as null.
+/// Compares values.
 #[derive(Clone, Copy)]
 pub(super) struct Comparer {
+    /// The values lack the fields that upstream has as null.
     pub(super) implies_nulls: bool,
+    /// The values are whole objects, and it does not matter if they differ in metadata that only the server writes.
+    pub(super) skips_stamps: bool,
+}
+
+/// Whether metadata differs in more than what only the server writes. Clients often leave that out.
+fn differs_beyond_stamps(old: Option<&Value>, new: Option<&Value>) -> bool {
+    let is_no_stamp = |(name, _): &(&Text, &Value)| {
+        !matches!(
+            name.as_str(),
+            "creationTimestamp" | "generation" | "resourceVersion" | "uid"
+        )
+    };
+    match (old, new) {
+        (Some(Value::Object(old)), Some(Value::Object(new))) => old
+            .iter()
+            .filter(is_no_stamp)
+            .ne(new.iter().filter(is_no_stamp)),
+        _ => old != new,
+    }
 }
 
 impl Comparer {
@@ -184,7 +204,11 @@ impl Comparer {
                 before.or_else(|| implied(old)),
                 after.or_else(|| implied(new)),
             );
-            if before != after {
+            let differs = match name {
+                "metadata" if self.skips_stamps => differs_beyond_stamps(before, after),
+                _ => before != after,
+            };
+            if differs {
                 let is_plain = |side: Option<&Value>| {
                     side.is_none_or(|one| one.is_string() || one.is_number() || one.is_boolean())
                 };
@@ -197,7 +221,11 @@ impl Comparer {
                     };
                     return set.push(|| Step::name(name), Set::ITSELF);
                 }
-                let below = self.compare_different(of.field(name).0, before, after);
+                let inner = Self {
+                    skips_stamps: false,
+                    ..self
+                };
+                let below = inner.compare_different(of.field(name).0, before, after);
                 changes.written.push(|| Step::name(name), below.written);
                 changes.removed.push(|| Step::name(name), below.removed);
             }

@@ -73,7 +73,7 @@ impl Fields {
         let is_plain = || self.parts.iter().all(|(name, _)| **name == *"metadata");
         if kind.stored_as.is_none()
             && (kind.custom.is_none() || is_plain())
-            && let Some(seen) = self.of_json(&stored::without_owners(value))
+            && let Some(seen) = stored::without_owners(value, |json| self.of_json(json))
         {
             return Ok(seen);
         }

@@ -2,10 +2,12 @@
 //! the key. It is inserted into the bytes when an object is sent, without decoding the object.
 
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use bytestring::ByteString;
 use machinery::custom::{Conversion, Custom};
 use machinery::decode::{Media, decode};
 use machinery::json::{Map, Value};
@@ -53,13 +55,13 @@ impl Stored {
 
     /// The same without `managedFields`, which stay text.
     pub(crate) fn apart(&self, kind: &Kind) -> Result<Object, Status> {
-        let Some((before, owners, after)) = split(&self.bytes) else {
-            return self.value(kind).map(Object::of);
-        };
-        Ok(Object {
-            value: parse(&[before, after].concat(), self.revision, kind)?,
-            owners: owners.to_owned(),
-        })
+        if let Some((before, owners, after)) = split(&self.bytes)
+            && let Ok(owners) = self.bytes.slice_ref(owners).try_into()
+        {
+            let value = joined(before, after, |json| parse(json, self.revision, kind))?;
+            return Ok(Object { value, owners });
+        }
+        self.value(kind).map(Object::of)
     }
 
     /// The same to be deleted. That also works if a new definition has made the object too large to be read.
@@ -84,7 +86,7 @@ pub(crate) struct Object {
     /// Without `managedFields`.
     pub(crate) value: Value,
     /// `managedFields` as JSON, or empty.
-    pub(crate) owners: String,
+    pub(crate) owners: ByteString,
 }
 
 impl Object {
@@ -92,7 +94,7 @@ impl Object {
         let owners = take_owners(&mut value).map(|owners| owners.to_string());
         Self {
             value,
-            owners: owners.unwrap_or_default(),
+            owners: owners.unwrap_or_default().into(),
         }
     }
 
@@ -119,27 +121,44 @@ pub(crate) fn take_owners(value: &mut Value) -> Option<Value> {
 }
 
 /// Stored bytes before `managedFields`, its value, and the bytes after it. `None` unless it begins the metadata.
-fn split(bytes: &[u8]) -> Option<(&[u8], &str, &[u8])> {
+fn split(bytes: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
     let place = metadata(bytes)?;
     let rest = &bytes[after(bytes, place, OWNERS)?..];
     let owners = match owned::length(rest) {
-        Some(length) => str::from_utf8(&rest[..length]).ok()?,
+        Some(length) => &rest[..length],
         None => <&RawValue>::deserialize(&mut serde_json::Deserializer::from_slice(rest))
             .ok()?
-            .get(),
+            .get()
+            .as_bytes(),
     };
     Some((
         &bytes[..place],
         owners,
-        rest.strip_prefix(owners.as_bytes())?.strip_prefix(b",")?,
+        rest.strip_prefix(owners)?.strip_prefix(b",")?,
     ))
 }
 
-/// JSON without `managedFields`, if that can be cut out. A copy takes less time than a parser needs to skip it.
-pub(crate) fn without_owners(json: &[u8]) -> Cow<'_, [u8]> {
-    split(json).map_or(json.into(), |(before, _, after)| {
-        [before, after].concat().into()
-    })
+/// Reads two pieces as one text. A thread uses one buffer for that, which stays in the processor's cache.
+fn joined<T>(first: &[u8], second: &[u8], read: impl FnOnce(&[u8]) -> T) -> T {
+    const LONGEST_KEPT: usize = 32 * 1024;
+    thread_local!(static BUFFER: Cell<Vec<u8>> = const { Cell::new(Vec::new()) });
+    let mut buffer = BUFFER.take();
+    buffer.clear();
+    buffer.extend_from_slice(first);
+    buffer.extend_from_slice(second);
+    let result = read(&buffer);
+    if buffer.capacity() <= LONGEST_KEPT {
+        BUFFER.set(buffer);
+    }
+    result
+}
+
+/// Reads JSON without `managedFields`, if that can be cut out. A copy takes less time than a parser needs to skip it.
+pub(crate) fn without_owners<T>(json: &[u8], read: impl FnOnce(&[u8]) -> T) -> T {
+    match split(json) {
+        Some((before, _, after)) => joined(before, after, read),
+        None => read(json),
+    }
 }
 
 /// Kind, apiVersion and metadata of stored bytes, without a look at the owners or at anything else. `None` unless these come first.
@@ -149,8 +168,8 @@ pub(crate) fn head<T: DeserializeOwned>(bytes: &[u8]) -> Option<(&str, &str, T)>
     let fields = split(bytes)
         .map(|(.., after)| after)
         .or_else(|| bytes.get(metadata(bytes)?..))?;
-    let fields = [b"{", fields].concat();
-    let metadata = T::deserialize(&mut serde_json::Deserializer::from_slice(&fields)).ok()?;
+    let read = |json: &[u8]| T::deserialize(&mut serde_json::Deserializer::from_slice(json));
+    let metadata = joined(b"{", fields, read).ok()?;
     Some((
         text(kind..end_of_name(bytes, kind)?)?,
         text(version(bytes)?)?,

@@ -122,6 +122,7 @@ impl Api {
                 check_place(&request.kind, &request.target.namespace, &mut value)?;
                 check_name(request, &value)?;
                 stored::complete(kind, &mut value)?;
+                let owners = owners.into();
                 return Ok(Object { value, owners });
             }
             (Edit::Patch(patch), Some(old)) => {
@@ -156,7 +157,7 @@ impl Api {
         let owners = self
             .as_writer(request, kind, update)
             .await
-            .unwrap_or_else(|_| owners.to_owned());
+            .map_or_else(|_| owners.into(), Into::into);
         Ok(Object { value, owners })
     }
 

@@ -325,7 +325,7 @@ impl Api {
             let mut bytes = self.registry.keep(kind, object).await?;
             // An object that is too large with its owners is stored without them. An apply needs them.
             if bytes.len() + AROUND > self.registry.most_bytes && !matches!(edit, Edit::Apply) {
-                object.owners.clear();
+                object.owners = "".into();
                 bytes = self.registry.keep(kind, object).await?;
             }
             change.put(&plan.key, bytes.clone(), lease);

@@ -39,7 +39,7 @@ impl Api {
         let kind = &request.kind;
         let mut before = Object {
             value: scale_of(kind, &old.value),
-            owners: owned::to_scale(kind, &old.owners),
+            owners: owned::to_scale(kind, &old.owners).into(),
         };
         let places = custom_places(kind);
         if places.is_some_and(|places| at(&old.value, &places.wanted).is_null()) {
@@ -78,7 +78,7 @@ impl Api {
         }
         Ok(Object {
             value,
-            owners: owned::from_scale(kind, &old.owners, &wanted.owners),
+            owners: owned::from_scale(kind, &old.owners, &wanted.owners).into(),
         })
     }
 }
