@@ -185,7 +185,9 @@ HOST = $(shell rustc --print host-tuple)
 # With --target, the flags do not reach build scripts. Counts of values cannot be kept by a server that is killed.
 FASTEST = cargo build --profile dist --locked --target $(HOST) -p holdfast-server
 COUNTING := -Cprofile-generate -Cllvm-args=-runtime-counter-relocation -Cllvm-args=-disable-vp
-TRAINED := $(if $(filter 0,$(TRAIN)),,-Cprofile-use=$(COUNTS) -Cllvm-args=-disable-vp)
+# The parts of functions that never ran are moved away, so that the others take fewer pages and less of the caches.
+SPLIT = $(if $(filter x86_64-%,$(HOST)),-Cllvm-args=-enable-split-machine-functions -Cllvm-args=-mfs-psi-cutoff=0)
+TRAINED = $(if $(filter 0,$(TRAIN)),,-Cprofile-use=$(COUNTS) -Cllvm-args=-disable-vp $(SPLIT))
 
 train: bench-tool etcd kubernetes kwok
 	@echo "building a server that counts, and training it (about 20 minutes; TRAIN=0 leaves this out)"
