@@ -37,6 +37,12 @@ const PAUSED_LEADER: Catcher = (
     "many_nodes::a_leader_that_stood_still",
 );
 
+const SLOW_LEADER: Catcher = (
+    "holdfast-jepsen",
+    "simulation",
+    "many_nodes::a_slow_leader_does_not_renew",
+);
+
 const UPGRADE: Catcher = ("holdfast-server", "cluster", "upgrade::members_go_back");
 
 const OLD_FOLDERS: Catcher = (
@@ -79,6 +85,7 @@ fn catcher(mutant: Mutant) -> Catcher {
         Mutant::RemovedMemberForgotten => MEMBERS,
         Mutant::RightsForgotten => AUTH,
         Mutant::RenewalUnconfirmed => PAUSED_LEADER,
+        Mutant::RenewalBeforeApply => SLOW_LEADER,
         Mutant::LevelForced => UPGRADE,
         Mutant::EventsRepeated
         | Mutant::OverflowLost

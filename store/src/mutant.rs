@@ -47,6 +47,8 @@ pub enum Mutant {
     AppliedTwice,
     /// A leader keeps leases alive without asking whether it still leads.
     RenewalUnconfirmed,
+    /// A leader keeps leases alive by its state from before the confirmation.
+    RenewalBeforeApply,
     /// A lease ends although the leader that found it to be over no longer leads.
     LeaseExpiredByAnybody,
     /// The id of a removed member may be used again.
@@ -101,7 +103,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 45] = [
+    pub const ALL: [Self; 46] = [
         Self::SkipFsync,
         Self::AnswerBeforeCommit,
         Self::DropTombstone,
@@ -122,6 +124,7 @@ impl Mutant {
         Self::BatchTailLost,
         Self::AppliedTwice,
         Self::RenewalUnconfirmed,
+        Self::RenewalBeforeApply,
         Self::LeaseExpiredByAnybody,
         Self::RemovedMemberForgotten,
         Self::LeaderRestored,

@@ -26,7 +26,7 @@
 //!
 //! `faults` chooses what goes wrong, `striking` does it, `lives` has the members' processes, `ending` the end.
 //! `old_folders` has runs of their own, in which a member loses its data folder or gets an old one back; so has
-//! `paused_leader`.
+//! `stale_leader`.
 //!
 //! A run is a function of its [`Plan`]: [`run`] with an equal plan ends with an equal [`Report`], trace included.
 //! `jepsen/tests/simulation/many_nodes.rs` says how it is run.
@@ -36,8 +36,8 @@ mod ending;
 mod faults;
 mod lives;
 pub mod old_folders;
-pub mod paused_leader;
 mod report;
+pub mod stale_leader;
 mod striking;
 mod tenants;
 mod watcher;

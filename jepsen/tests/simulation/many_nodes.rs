@@ -14,7 +14,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use jepsen::many_nodes::{Plan, paused_leader, run, run_slow};
+use jepsen::many_nodes::{Plan, run, run_slow, stale_leader};
 use testkit::{from_env, seed, seeds};
 
 /// Runs in CI.
@@ -163,7 +163,17 @@ fn a_leader_that_stood_still_asks_the_other_members_before_it_renews_a_lease() {
         is_told: false,
     };
     let since = Instant::now();
-    let done = paused_leader::run(plan, 100);
+    let done = stale_leader::paused(plan, 100);
     done.unwrap_or_else(|violation| panic!("SEED={}: {violation}", plan.seed));
     eprintln!("in {:.1?}", since.elapsed());
+}
+
+#[test]
+fn a_slow_leader_does_not_renew_a_lease_that_a_follower_has_revoked() {
+    let plan = Plan {
+        seed: seed(),
+        is_told: false,
+    };
+    let done = stale_leader::slow(plan, 30);
+    done.unwrap_or_else(|violation| panic!("SEED={}: {violation}", plan.seed));
 }

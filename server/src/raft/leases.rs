@@ -3,7 +3,8 @@
 //!
 //! Requests to keep leases alive share a round if they come together, as reads do. The leader first renews the leases,
 //! and then confirms that it still leads: so nobody else can have ended one before, and a new leader gives each its
-//! full time again. Other members send their rounds to the leader.
+//! full time again. It answers by the state that it has after the confirmation. Other members send their rounds to the
+//! leader.
 
 use std::sync::Arc;
 use std::task::Poll;
@@ -221,21 +222,21 @@ async fn renew_here(core: &Core, ids: &[i64]) -> Outcome {
         return Err(CallError::NoLeader);
     };
     let now = core.clock.now();
-    let mut renewals: Vec<Renewal> = ids.iter().map(|&id| core.lessor.renew(id, now)).collect();
+    let renew = || Vec::from_iter(ids.iter().map(|&id| core.lessor.renew(id, now)));
+    // The leases must not run out during the confirmation.
+    let mut renewals = renew();
     if !mutant::is_on(Mutant::RenewalUnconfirmed) {
         core.reads.submit(now, ANSWER)?.await?;
     }
-    let now = core.clock.now();
-    let mut noted = Vec::new();
-    for (&id, renewal) in ids.iter().zip(&mut renewals) {
-        if *renewal == Renewal::Unknown {
-            // A lease that was granted before this request is applied by now.
-            *renewal = core.lessor.renew(id, now);
-        }
-        if let Renewal::Renewed { is_noted: true, .. } = renewal {
-            noted.push((id, 0));
-        }
+    // A follower may apply a grant or a revoke before the leader does. Only now has the leader applied all that a client
+    // could know of.
+    if !mutant::is_on(Mutant::RenewalBeforeApply) {
+        renewals = renew();
     }
+    let noted: Vec<(i64, i64)> = (ids.iter().zip(&renewals))
+        .filter(|(_, renewal)| matches!(renewal, Renewal::Renewed { is_noted: true, .. }))
+        .map(|(&id, _)| (id, 0))
+        .collect();
     for part in noted.chunks(NOTED_AT_ONCE) {
         propose(core, note(term, part)).await?;
     }
