@@ -252,8 +252,12 @@ test: setup
 	@# Cargo often leaves a processor idle, and so does a download. So other people's programs are fetched and built beside it.
 	@$(MAKE) --no-print-directory tools & \
 	$(BUILD_TESTS); built=$$?; wait $$! && exit $$built
-	@$(MAKE) --no-print-directory --jobs=3 --keep-going waiting faults-in-background computing-in-background
+	@$(MAKE) --no-print-directory --jobs=3 --keep-going waiting-in-view faults-in-background computing-in-background || \
+	{ echo "The tests that failed, once more. Whole logs: target/*.log"; sed -n '/^failures:$$/,/^test result/p' target/waiting.log target/computing.log; exit 1; }
 	@$(MAKE) --no-print-directory alone
+
+%-in-view:
+	@bash -o pipefail -c '$(MAKE) --no-print-directory $* 2>&1 | tee target/$*.log'
 
 %-in-background:
 	@$(MAKE) --no-print-directory $* >target/$*.log 2>&1; status=$$?; cat target/$*.log; exit $$status
@@ -268,11 +272,12 @@ waiting:
 	RUST_TEST_THREADS=$$(($$(nproc) + 1)) $(TESTS) --no-fail-fast --lib --bins $(addprefix --test ,$(filter-out $(COMPUTE),$(TARGETS)))
 	$(TESTS) --doc
 
-# Tests of a cluster without faults: they need the machine for themselves, and the disk with what others wrote.
+# Tests that measure times: they need the machine for themselves, and the disk with what others wrote.
 alone:
 	@sync
 	$(TESTS) --test cluster -- --ignored --test-threads=1 leadership::a_slow leadership::full_load
 	$(TESTS) --test etcd -- --ignored --test-threads=1 tls::handshakes
+	$(TESTS) --test api -- --ignored busy::a_transaction_with_many_levels
 
 # Faults that are built in on purpose: a test must catch each of them. See store/src/mutant.rs.
 mutants: setup

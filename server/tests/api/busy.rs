@@ -25,10 +25,10 @@ pub(crate) static ALONE: Mutex<()> = Mutex::new(());
 pub(crate) fn measure(mut wait: impl FnMut() -> Duration) -> Duration {
     for _ in 0..3 {
         let waited = wait();
+        eprintln!("others waited {waited:.1?}");
         if waited < WAIT {
             return waited;
         }
-        eprintln!("others waited {waited:?}; once more");
     }
     wait()
 }
@@ -167,7 +167,9 @@ fn nested(branches: &[usize], key: &mut u32) -> Op {
     })
 }
 
+// A check of health waits until the transaction is applied. On a busy machine, that alone can take a second.
 #[test]
+#[ignore = "needs the machine for itself: make test runs it after the others"]
 fn a_transaction_with_many_levels_does_not_hold_up_others() {
     let api = Api::start();
     // Both are as large as a request may be. The second has as many levels as allowed, which is too much work.

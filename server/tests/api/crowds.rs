@@ -1,6 +1,6 @@
 //! Clients that hold resources and send nothing must make room for others.
 
-use std::io::{Read as _, Write as _};
+use std::io::Write as _;
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
@@ -38,36 +38,52 @@ fn resident(pid: u32) -> u64 {
     kib.unwrap().parse::<u64>().unwrap() << 10
 }
 
+/// Whether the server has given up a request, and told its client why.
+fn is_given_up(stream: &TcpStream) -> bool {
+    let mut answer = [0; 12];
+    stream.set_nonblocking(true).unwrap();
+    let is_answered = stream.peek(&mut answer).is_ok();
+    assert!(!is_answered || &answer == b"HTTP/1.1 429", "{answer:?}");
+    is_answered
+}
+
 #[test]
 fn unfinished_requests_use_bounded_memory_and_do_not_hold_up_others() {
     const LENGTH: usize = 1_900_000;
     const COUNT: usize = 500;
+    /// What the unfinished requests of a port may hold.
+    const BUDGET: usize = 256 << 20;
     let _alone = ALONE.lock().unwrap_or_else(|held| held.into_inner());
-    let api = Api::start();
-    let pid = api.node.lock().unwrap().pid();
-    let ports = [(&api.endpoint, CONFIG_MAPS), (&api.etcd, "/v3/kv/put")];
-    let mut names = (0..).map(|number| format!("beside-{number}"));
-    let mut wait = |endpoint: &str, path: &str| {
+    for is_etcd in [false, true] {
+        let api = Api::start();
+        let pid = api.node.lock().unwrap().pid();
+        let (endpoint, path) = match is_etcd {
+            true => (&api.etcd, "/v3/kv/put"),
+            false => (&api.endpoint, CONFIG_MAPS),
+        };
         let before = resident(pid);
-        let mut silent: Vec<_> = (0..COUNT)
+        let silent: Vec<_> = (0..COUNT)
             .map(|_| unfinished(endpoint, path, LENGTH))
             .collect();
-        let since = Instant::now();
-        let name = names.next().unwrap();
-        api.send(&post(CONFIG_MAPS, &config_map(&name))).ok(201);
-        let large = format!(r#"{{"key":"YQ==","value":"{}"}}"#, "YWFh".repeat(300_000));
-        assert_eq!(plain::post(&api.etcd, "/v3/kv/put", &large).status, 200);
-        let waited = since.elapsed();
+        // Much of what was sent is still in the kernel. The time to read it depends on the machine, and is not measured.
+        let deadline = Instant::now() + 30 * WAIT;
+        while silent.iter().filter(|one| !is_given_up(one)).count() > BUDGET / LENGTH {
+            assert!(Instant::now() < deadline, "{path}: too many are kept");
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        // The buffers of connections and the allocator's free memory come on top of the budget.
         let held = resident(pid).saturating_sub(before) >> 20;
-        assert!(held < 500, "{held} MiB for {path}");
-        // The first clients are told why they were given up.
-        let mut answer = [0; 12];
-        silent[0].read_exact(&mut answer).unwrap();
-        assert_eq!(&answer, b"HTTP/1.1 429");
-        waited
-    };
-    for (endpoint, path) in ports {
-        let waited = measure(|| wait(endpoint, path));
+        assert!(held < 600, "{held} MiB for {path}");
+        let large = format!(r#"{{"key":"YQ==","value":"{}"}}"#, "YWFh".repeat(300_000));
+        let mut names = (0..).map(|number| format!("beside-{number}"));
+        let waited = measure(|| {
+            let since = Instant::now();
+            let name = names.next().unwrap();
+            api.send(&post(CONFIG_MAPS, &config_map(&name))).ok(201);
+            assert_eq!(plain::post(&api.etcd, "/v3/kv/put", &large).status, 200);
+            since.elapsed()
+        });
+        eprintln!("{path}: {held} MiB held, others waited {waited:.1?}");
         assert!(waited < WAIT, "{path}: others waited {waited:?}");
     }
 }

@@ -536,3 +536,19 @@ fn an_object_that_is_too_large_with_its_owners_is_stored_without_them() {
     );
     api.send(&apply).ok(413);
 }
+
+#[test]
+fn owners_that_a_client_sends_out_of_order_still_lose_changed_fields() {
+    let api = Api::shared();
+    let path = format!("{CONFIG_MAPS}/unsorted");
+    let text = r#"{"apiVersion":"v1","kind":"ConfigMap","data":{"a":"1","z":"1"},"metadata":{"name":"unsorted"}}"#;
+    api.send(&post_text(CONFIG_MAPS, text)).ok(201);
+    let owners = r#"{"metadata":{"managedFields":[{"manager":"first","operation":"Update","apiVersion":"v1",
+        "fieldsType":"FieldsV1","fieldsV1":{"f:data":{"f:z":{},"f:a":{}}}}]}}"#;
+    api.send(&patch(MERGE, &path, owners)).ok(200);
+    let change = r#"{"data":{"a":"2"}}"#;
+    let changed = api.send(&patch(MERGE, format!("{path}?fieldManager=second"), change));
+    let owners = &changed.ok(200)["metadata"]["managedFields"];
+    assert_eq!(owners[0]["fieldsV1"], json!({ "f:data": { "f:z": {} } }));
+    assert_eq!(owners[1]["fieldsV1"], json!({ "f:data": { "f:a": {} } }));
+}

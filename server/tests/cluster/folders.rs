@@ -291,7 +291,8 @@ async fn without_a_majority_for_either_state_writes_are_refused() {
     );
     damage(&cluster.path(follower));
     cluster.restart(follower);
-    let deadline = Instant::now() + PATIENCE;
+    // The leader compares at most every ten seconds. Then it waits twelve more for the third member.
+    let deadline = Instant::now() + 3 * PATIENCE;
     loop {
         let (is_done, text) = etcdctl(cluster.node(leader), &["put", "after", "1"]);
         if !is_done && text.contains("corrupt cluster") {
@@ -304,7 +305,7 @@ async fn without_a_majority_for_either_state_writes_are_refused() {
     assert!(alarms.contains("alarm:CORRUPT"), "{alarms}");
     // If an operator clears the alarm while the data still differ, it comes back.
     assert!(etcdctl(cluster.node(leader), &["alarm", "disarm"]).0);
-    let deadline = Instant::now() + 2 * PATIENCE;
+    let deadline = Instant::now() + 3 * PATIENCE;
     while !etcdctl(cluster.node(leader), &["alarm", "list"])
         .1
         .contains("alarm:CORRUPT")
