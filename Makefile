@@ -230,10 +230,12 @@ audit: packages
 	  cargo install --quiet --locked --root "$(TOOLS)/cargo-deny-$(CARGO_DENY)" cargo-deny@$(CARGO_DENY); }
 	"$(TOOLS)/cargo-deny-$(CARGO_DENY)/bin/cargo-deny" --locked check $(CHECKS)
 
+# The small test program on kube-rs is left out: its libraries alone take a minute to check.
+LINTED := --workspace --exclude kube-rs-check --locked
 lint: setup
 	cargo fmt --all --check
-	cargo clippy --workspace --all-targets --locked -- -D warnings
-	RUSTDOCFLAGS=-Dwarnings cargo doc --workspace --no-deps --locked --quiet
+	cargo clippy $(LINTED) --all-targets -- -D warnings
+	RUSTDOCFLAGS=-Dwarnings cargo doc $(LINTED) --no-deps --quiet
 
 # All that tests need. Other commands build with the same words, since with other ones packages could get other features, and
 # everything would be built again.
