@@ -8,7 +8,7 @@
 #                       bench-objects, bench-access, bench-harness, failover, catchup, fanout, scale
 #   make compare-api    the same requests to the resource API and to the real kube-apiserver
 #   make jepsen         clusters under faults; also faults, mutants, explore (an hour with new seeds)
-#   make audit          known faults of what we depend on; also setup, build, lint
+#   make audit          known faults of what we depend on; also setup, build, lint, doc
 
 CACHE ?= $(or $(HOLDFAST_CACHE),$(HOME)/.cache/holdfast)
 TOOLS := $(CACHE)/tools
@@ -127,7 +127,7 @@ $(OTHER_CLIENT): $(wildcard server/tests/etcd_client/Cargo.* server/tests/etcd_c
 	  export PROTOC="$(TOOLS)/protoc-$(PROTOC_WHEEL)/protoc"; \
 	  [ -x "$$PROTOC" ] || { \
 	    echo "fetching protoc (PyPI: grpcio-tools)"; \
-	    python3 -m pip install --quiet --disable-pip-version-check --root-user-action=ignore --target "$$(dirname "$$PROTOC")/lib" grpcio-tools==$(PROTOC_WHEEL) || exit 1; \
+	    python3 -m pip install --quiet --disable-pip-version-check --root-user-action=ignore --no-compile --target "$$(dirname "$$PROTOC")/lib" grpcio-tools==$(PROTOC_WHEEL) || exit 1; \
 	    printf '#!/bin/sh\nPYTHONPATH="%s" exec python3 -m grpc_tools.protoc "$$@"\n' "$$(dirname "$$PROTOC")/lib" >"$$PROTOC"; \
 	    chmod +x "$$PROTOC"; }; \
 	fi; \
@@ -143,7 +143,7 @@ $(OTHER_CLIENT): $(wildcard server/tests/etcd_client/Cargo.* server/tests/etcd_c
 CLIENT_GO := $(TOOLS)/bin/client-go-check
 PYTHON_CLIENTS := $(TOOLS)/operators-python/of-requirements.txt
 KUBE_APISERVER := $(TOOLS)/bin/kube-apiserver-check
-GO_QUICKLY := -mod=readonly -trimpath -gcflags "k8s.io/...=-N -l -dwarf=false" -ldflags "-s -w"
+GO_QUICKLY := -mod=readonly -trimpath $(patsubst %,-gcflags "%/...=-N -l -dwarf=false",k8s.io sigs.k8s.io/controller-runtime) -ldflags "-s -w"
 operators: packages $(CLIENT_GO) $(KUBE_APISERVER) $(PYTHON_CLIENTS)
 $(CLIENT_GO): $(shell find server/tests/operators/client_go -type f)
 	@$(HAVE_GO); \
@@ -230,13 +230,6 @@ audit: packages
 	  cargo install --quiet --locked --root "$(TOOLS)/cargo-deny-$(CARGO_DENY)" cargo-deny@$(CARGO_DENY); }
 	"$(TOOLS)/cargo-deny-$(CARGO_DENY)/bin/cargo-deny" --locked check $(CHECKS)
 
-# The small test program on kube-rs is left out: its libraries alone take a minute to check.
-LINTED := --workspace --exclude kube-rs-check --locked
-lint: setup
-	cargo fmt --all --check
-	cargo clippy $(LINTED) --all-targets -- -D warnings
-	RUSTDOCFLAGS=-Dwarnings cargo doc $(LINTED) --no-deps --quiet
-
 # All that tests need. Other commands build with the same words, since with other ones packages could get other features, and
 # everything would be built again.
 TESTS := cargo test --workspace --locked
@@ -245,17 +238,29 @@ tools: etcd other-client kubectl browser operators network
 tests-built: setup tools
 	$(BUILD_TESTS)
 
+# Clippy builds the tests (see .cargo/rustc.sh), and cargo repeats the warnings of crates that are built already.
+lint: setup
+	cargo fmt --all --check
+	@cargo clippy --version
+	@warnings=$$(MAKEFLAGS= $(BUILD_TESTS) --quiet 2>&1) && [ -z "$$warnings" ] || { echo "$$warnings"; echo "warnings count as errors"; exit 1; }
+
+# The documentation of the crates, with a check of its links. It compiles all libraries once more: make explore runs it.
+doc: setup
+	RUSTDOCFLAGS=-Dwarnings cargo doc --workspace --no-deps --locked
+
 # Tests that wait for real processes leave much of the machine idle, and so do real faults. They run side by side. Tests that
-# only compute, the mutants and the lints get what is left. The output of a row in the background comes when it has ended.
+# only compute and the mutants get what is left. The output of a row in the background comes when it has ended.
 COMPUTE := cel fuzz log simulation state
+AFTER_FAULTS := command_line
 TARGETS := $(sort $(basename $(notdir $(wildcard */tests/*.rs */*/tests/*.rs) $(patsubst %/main.rs,%,$(wildcard */tests/*/main.rs */*/tests/*/main.rs)))))
 test: setup
 	cargo fmt --all --check
 	@# Cargo often leaves a processor idle, and so does a download. So other people's programs are fetched and built beside it.
 	@$(MAKE) --no-print-directory tools & \
 	$(BUILD_TESTS); built=$$?; wait $$! && exit $$built
-	@$(MAKE) --no-print-directory --jobs=3 --keep-going waiting-in-view faults-in-background computing-in-background || \
-	{ echo "The tests that failed, once more. Whole logs: target/*.log"; sed -n '/^failures:$$/,/^test result/p' target/waiting.log target/computing.log; exit 1; }
+	@$(MAKE) --no-print-directory lint
+	@$(MAKE) --no-print-directory --jobs=3 --keep-going waiting-in-view breaking-in-background computing-in-background || \
+	{ echo "The tests that failed, once more. Whole logs: target/*.log"; sed -n '/^failures:$$/,/^test result/p' target/waiting.log target/breaking.log target/computing.log; exit 1; }
 	@$(MAKE) --no-print-directory alone
 
 %-in-view:
@@ -264,14 +269,15 @@ test: setup
 %-in-background:
 	@$(MAKE) --no-print-directory $* >target/$*.log 2>&1; status=$$?; cat target/$*.log; exit $$status
 
-# The lints come last: they lock the target folder, and the other rows could not start.
+breaking: faults
+	$(TESTS) --no-fail-fast $(AFTER_FAULTS:%=--test %)
+
 computing:
 	chrt --idle 0 $(TESTS) --no-fail-fast $(COMPUTE:%=--test %)
 	chrt --idle 0 $(MAKE) --no-print-directory mutants
-	chrt --idle 0 $(MAKE) --no-print-directory lint
 
 waiting:
-	RUST_TEST_THREADS=$$(($$(nproc) + 1)) $(TESTS) --no-fail-fast --lib --bins $(addprefix --test ,$(filter-out $(COMPUTE),$(TARGETS)))
+	RUST_TEST_THREADS=$$(($$(nproc) + 1)) $(TESTS) --no-fail-fast --lib --bins $(addprefix --test ,$(filter-out $(COMPUTE) $(AFTER_FAULTS),$(TARGETS)))
 	$(TESTS) --doc
 
 # Tests that measure times: they need the machine for themselves, and the disk with what others wrote.

@@ -55,6 +55,7 @@ try() {
 # What does not compile would fail again and again.
 cargo test --workspace --locked --no-run
 trap 'finish $?' EXIT
+try doc make --no-print-directory doc
 while [ "$(date +%s)" -lt "$end" ]; do
   seed=$(date +%s)
   try "$seed-tests" env EXPLORE=1 cargo test --workspace --locked --no-fail-fast

@@ -165,6 +165,8 @@ impl Run<'_> {
             .env("PATH", std::env::var_os("PATH").unwrap_or_default())
             .env("HOME", home)
             .env("TMPDIR", home)
+            // A short run of a program in Go takes a third less CPU with these.
+            .envs([("GOGC", "off"), ("GOMAXPROCS", "1")])
             .envs(
                 step.env
                     .iter()
