@@ -181,8 +181,12 @@ fn every_operation_runs_and_says_before_what_it_will_do() {
     for program in ["holdfast", "etcd"] {
         let server = Server::start(program);
         for name in ["put", "get", "list", "txn", "lease"] {
-            let options = ["--seconds=0.5", "--rate=400", "--keys=600"];
-            let output = server.run(name, &options);
+            let run = |seconds| server.run(name, &[seconds, "--rate=400", "--keys=600"]);
+            let mut output = run("--seconds=0.5");
+            // On a busy machine, a server can stand still for all of the short time.
+            if text(&output.stderr).contains("no operation ended") {
+                output = run("--seconds=10");
+            }
             let said = text(&output.stderr);
             assert!(output.status.success(), "{name} on {program}: {said}");
             assert!(said.contains("are below /holdfast-bench/"), "{said}");
