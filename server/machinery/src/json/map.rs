@@ -41,6 +41,8 @@ pub(crate) fn are_equal(one: &str, other: &str) -> bool {
     let (one, other) = (one.as_bytes(), other.as_bytes());
     one.len() == other.len()
         && match one.len() {
+            1 => by_ends::<1>(one, other),
+            2..4 => by_ends::<2>(one, other),
             4..8 => by_ends::<4>(one, other),
             8..16 => by_ends::<8>(one, other),
             16..=32 => by_ends::<16>(one, other),

@@ -23,8 +23,12 @@ pub(crate) use self::map::are_equal;
 pub use crate::json_tree as json;
 
 /// Any value of JSON.
-#[derive(Clone, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Default, Eq, Hash)]
 #[expect(missing_docs, reason = "JSON says what they are")]
+#[allow(
+    clippy::derived_hash_with_manual_eq,
+    reason = "it is the same, only quicker"
+)]
 pub enum Value {
     #[default]
     Null,
@@ -33,6 +37,20 @@ pub enum Value {
     String(Text),
     Array(Vec<Value>),
     Object(Map),
+}
+
+impl PartialEq for Value {
+    #[inline]
+    fn eq(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::String(one), Self::String(other)) => are_equal(one, other),
+            (Self::Object(one), Self::Object(other)) => one == other,
+            (Self::Array(one), Self::Array(other)) => one == other,
+            (Self::Number(one), Self::Number(other)) => one == other,
+            (Self::Bool(one), Self::Bool(other)) => one == other,
+            (one, other) => one.is_null() && other.is_null(),
+        }
+    }
 }
 
 /// Defines `is_x` and `as_x` for a sort of value.

@@ -27,6 +27,18 @@ const EXACTLY: Comparer = Comparer {
     skips_stamps: false,
 };
 
+/// Whether a writer may give up fields that it has applied before. If so, its last entry is open.
+fn gives_up(last: &mut Entry<'_>, mine: &Entry<'_>, others: &Entries<'_>) -> bool {
+    let is_like_mine = |entry: &Entry<'_>| entry.api_version == mine.api_version;
+    let is_one_version = is_like_mine(last) && others.0.iter().all(is_like_mine);
+    // Most applies name the same fields as the last one.
+    if is_one_version && !last.unread.is_empty() && last.unread == mine.unread {
+        return false;
+    }
+    last.open();
+    !is_one_version || !mine.fields.contains(&last.fields)
+}
+
 impl<'a> Writer<'a> {
     /// The object and its owners after an apply. The object lacks its defaults.
     ///
@@ -43,6 +55,7 @@ impl<'a> Writer<'a> {
     ) -> Result<(Value, String), Halt> {
         let version = self.check(applied).map_err(Halt::Refused)?;
         let root = version.root();
+        let mut text = String::with_capacity(owners.len());
         let mut entries = Entries::glance(owners);
         if let Some(old) = old.filter(|_| entries.0.is_empty()) {
             let before = Self {
@@ -62,10 +75,19 @@ impl<'a> Writer<'a> {
         let mut mine = self.entry(Operation::Apply, applied);
         mine.fields = fields(root, applied);
         TABLE.reset(self.kind, self.subresource, &mut mine.fields);
+        let unowned = mine.fields.common(&UNOWNED);
+        mine.fields.remove(&UNOWNED);
+        if !mine.fields.is_empty() {
+            mine.fields.write(&mut text);
+            mine.unread = &text;
+        }
         let mut last = entries.take(&mine);
-        if let Some(last) = &mut last {
-            last.open();
-            new = self.prune(new, version, last, &mine, &mut entries)?;
+        if let Some(last) = &mut last
+            && gives_up(last, &mine, &entries)
+        {
+            let mut whole = mine.clone();
+            whole.fields.add(unowned);
+            new = self.prune(new, version, last, &whole, &mut entries)?;
         }
         let differences = self.differences(EXACTLY, (&live, &new), &mine, &entries)?;
         differences.open(&mut entries, &mine);
@@ -77,7 +99,6 @@ impl<'a> Writer<'a> {
         if differences.0.is_empty() {
             mine.time = last.map(|last| last.time).unwrap_or_default();
         }
-        mine.fields.remove(&UNOWNED);
         entries.0.push(mine);
 
         let mut new = self.conform(new).map_err(|error| {
@@ -138,13 +159,7 @@ impl<'a> Writer<'a> {
         mine: &Entry<'_>,
         others: &mut Entries<'_>,
     ) -> Result<Value, Halt> {
-        let is_one_version = others
-            .0
-            .iter()
-            .chain([last])
-            .all(|entry| entry.api_version == mine.api_version);
-        let gives_up = !is_one_version || !mine.fields.contains(&last.fields);
-        let Some(former) = self.version(&last.api_version).filter(|_| gives_up) else {
+        let Some(former) = self.version(&last.api_version) else {
             return Ok(merged);
         };
         others.open();

@@ -215,7 +215,8 @@ impl<'a> Writer<'a> {
                 return false;
             };
             // Schemas that ship with the binary do not change.
-            if is_sent || self.kind.custom.is_some() {
+            let may_differ = is_sent || self.kind.custom.is_some();
+            if may_differ && !walk::follows_schema(version.root(), entry.unread) {
                 entry.open();
                 walk::follow_schema(version.root(), &mut entry.fields);
             }

@@ -32,6 +32,7 @@ pub(super) struct Cursor<'a>(pub(super) &'a str);
 
 impl<'a> Cursor<'a> {
     /// Steps over a text, if it comes next.
+    #[inline]
     pub(super) fn eat(&mut self, text: &str) -> Option<()> {
         self.0 = self.0.strip_prefix(text)?;
         Some(())
@@ -48,32 +49,34 @@ impl<'a> Cursor<'a> {
     }
 
     /// The text of a field and its comma; empty if another field comes next. `None` if it has escapes.
+    #[inline]
     pub(super) fn field(&mut self, name: &str) -> Option<&'a str> {
         if self.eat(name).is_none() {
             return Some("");
         }
-        let quoted = self.string().filter(|text| !text.contains('\\'))?;
-        self.eat(",")?;
-        Some(&quoted[1..quoted.len() - 1])
+        self.eat("\"")?;
+        let text = self.take(memchr2(b'"', b'\\', self.0.as_bytes())?)?;
+        self.eat("\",")?;
+        Some(text)
     }
 
     /// Steps over an object.
     pub(super) fn skip_object(&mut self) -> Option<()> {
         self.eat("{")?;
-        let mut depth = 1;
+        let (mut depth, mut bytes) = (1, self.0.bytes());
         while depth > 0 {
-            match self.0.as_bytes().first()? {
+            match bytes.next()? {
                 b'"' => {
-                    self.string()?;
-                    continue;
+                    while bytes.find(|byte| matches!(byte, b'"' | b'\\'))? == b'\\' {
+                        bytes.next();
+                    }
                 }
                 b'{' => depth += 1,
                 b'}' => depth -= 1,
                 _ => {}
             }
-            self.take(1)?;
         }
-        Some(())
+        self.take(self.0.len() - bytes.len()).map(drop)
     }
 
     fn take(&mut self, length: usize) -> Option<&'a str> {

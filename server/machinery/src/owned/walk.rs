@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use super::set::{Set, Step};
+use super::text::Cursor;
 use super::typed::{Form, Type};
 use crate::json::{Map, Text, Value, are_equal};
 
@@ -97,6 +98,33 @@ pub(super) fn follow_schema(of: Type<'_>, set: &mut Set) {
             inner => follow_schema(inner, below),
         }
     }
+}
+
+/// Whether [`follow_schema`] would change nothing in fields that are still `fieldsV1`. False if only a parser can tell.
+pub(super) fn follows_schema(of: Type<'_>, fields: &str) -> bool {
+    fn read(of: Type<'_>, text: &mut Cursor<'_>, depth: u8) -> Option<()> {
+        text.eat("{")?;
+        while text.eat("}").is_none() {
+            text.eat(",");
+            let step = text.string()?.strip_suffix('"')?;
+            text.eat(":")?;
+            if text.eat("{}").is_some() {
+                continue;
+            }
+            let inner = match step.strip_prefix("\"f:") {
+                Some(name) if name.contains('\\') => return None,
+                Some(name) => of.field(name).0,
+                None => of.items(),
+            };
+            if inner.is_declared_whole() {
+                return None;
+            }
+            read(inner, text, depth.checked_sub(1)?)?;
+        }
+        Some(())
+    }
+    const DEEPEST: u8 = 64;
+    read(of, &mut Cursor(fields), DEEPEST).is_some()
 }
 
 /// How two values differ.
