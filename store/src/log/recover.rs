@@ -69,6 +69,7 @@ pub(super) fn recover(fs: &dyn WalFs, options: &LogOptions) -> Result<Found, Log
         segments: Vec::new(),
         bytes: Vec::new(),
         unproven: None,
+        blanks: Vec::new(),
     };
     recovery.run(&sequences[..start], &sequences[start..])
 }
@@ -137,6 +138,8 @@ struct Recovery<'a> {
     bytes: Vec<u8>,
     /// The last batch of the previous segment, as long as nothing proves that it was synced.
     unproven: Option<Unproven>,
+    /// The segments behind the active one that hold nothing but zeros.
+    blanks: Vec<Blank>,
 }
 
 /// Bytes that were read, but perhaps only from the page cache: the process may have died before or during their sync.
@@ -360,6 +363,11 @@ impl Recovery<'_> {
         }
         let mut bytes = Vec::new();
         for &later in later {
+            let blank = blank(self.fs, later);
+            if let Some(blank) = blank.map_err(|source| failed(self.fs, "read", later, source))? {
+                self.blanks.push(blank);
+                continue;
+            }
             load(self.fs, later, &mut bytes)?;
             let begins = frame::parse(&bytes, 0, later).is_ok();
             if begins || frame::find_proof(&bytes, 0, later).is_some() {
@@ -460,23 +468,31 @@ impl Recovery<'_> {
     fn keep_one_blank(&mut self, later: &[u32]) -> Result<Option<Blank>, LogError> {
         let mut kept = None;
         for (at, &sequence) in later.iter().enumerate() {
-            let file = self.load(sequence)?;
+            let known = self.blanks.iter().position(|one| one.sequence == sequence);
+            let (blank, written) = match known {
+                Some(place) => (self.blanks.swap_remove(place), 0),
+                None => {
+                    let file = self.load(sequence)?;
+                    let size = self.bytes.len() as u64;
+                    let blank = Blank {
+                        sequence,
+                        file,
+                        size,
+                    };
+                    (blank, frame::written_end(&self.bytes))
+                }
+            };
             let repair = |source| failed(self.fs, "clear", sequence, source);
-            if at > 0 || self.bytes.len() < 2 * Header::FRAME {
+            if at > 0 || blank.size < 2 * Header::FRAME as u64 {
                 self.fs.remove(&segment::name(sequence)).map_err(repair)?;
                 continue;
             }
-            let written = frame::written_end(&self.bytes);
             if written > 0 {
-                zero(&*file, 0, written)
-                    .and_then(|()| file.sync_data())
+                zero(&*blank.file, 0, written)
+                    .and_then(|()| blank.file.sync_data())
                     .map_err(repair)?;
             }
-            kept = Some(Blank {
-                sequence,
-                file,
-                size: self.bytes.len() as u64,
-            });
+            kept = Some(blank);
         }
         Ok(kept)
     }
@@ -503,6 +519,25 @@ pub(super) fn load(
         Ok(file)
     };
     read().map_err(|source| failed(fs, "read", sequence, source))
+}
+
+/// A segment, if it holds nothing but zeros. Nearly every start finds such a one, and needs no memory for its 64 MiB.
+fn blank(fs: &dyn WalFs, sequence: u32) -> io::Result<Option<Blank>> {
+    const STEP: usize = 256 << 10;
+    let file = fs.open(&segment::name(sequence))?;
+    let size = file.size()?;
+    let mut bytes = vec![0; usize::try_from(size).unwrap_or(STEP).min(STEP)];
+    for at in (0..size).step_by(STEP) {
+        let read = file.read_at(at, &mut bytes)?;
+        if frame::written_end(&bytes[..read]) > 0 {
+            return Ok(None);
+        }
+    }
+    Ok(Some(Blank {
+        sequence,
+        file,
+        size,
+    }))
 }
 
 fn zero(file: &dyn WalFile, from: usize, to: usize) -> io::Result<()> {

@@ -214,6 +214,22 @@ fn the_next_segment_is_created_in_advance() {
 }
 
 #[test]
+fn a_start_clears_stray_bytes_anywhere_in_a_large_next_segment() {
+    const LARGE: usize = 600 << 10;
+    for at in [0, (256 << 10) - 1, 256 << 10, LARGE - 1] {
+        let disk = SimFs::new(1);
+        let (log, mut worker, _) = open(&disk, &options(LARGE as u64)).unwrap();
+        log.append(entries(1, 0..3, 100), must());
+        worker.run_once();
+        drop((log, worker));
+        let next = disk.list().unwrap().into_iter().max().unwrap();
+        disk.flip(&next, at, 0).unwrap();
+        open(&disk, &options(LARGE as u64)).unwrap();
+        assert!(disk.contents(&next).unwrap() == vec![0; LARGE], "byte {at}");
+    }
+}
+
+#[test]
 fn reads_return_all_entries_unless_the_byte_limit_stops_them() {
     let disk = SimFs::new(1);
     let (log, mut worker, _) = open(
