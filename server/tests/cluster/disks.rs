@@ -46,10 +46,14 @@ async fn a_leader_with_a_full_disk_lets_another_lead() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_with_a_slow_disk_lets_another_lead() {
-    let mut cluster = Cluster::start_with("1000");
-    cluster.put(0, "before", "value").await;
+    let mut cluster = Cluster::start();
     cluster.have_lead(0).await;
-    let _slow = Fault::new(cluster.node(0), &[], "fdatasync", "delay_enter=1500ms");
+    // A new leader opens its connections first, and each one waits for a sync. If the disk were slow already, the others
+    // would elect another leader before this one hands over. A write and a read show that the connections are there.
+    cluster.put(0, "before", "value").await;
+    cluster.agree().await;
+    cluster.client(0).await.get("before").await.unwrap();
+    let _slow = Fault::new(cluster.node(0), &[], "fdatasync", "delay_enter=3500ms");
     let client = cluster.client(1).await;
     let writes = tokio::spawn(async move {
         loop {
