@@ -25,6 +25,12 @@ help:
 
 setup: packages rocksdb
 
+# Shell code that installs Debian's packages: $(call INSTALL,packages). Only if a check fails: $(call HAVE,check,packages)
+# The lock lets two rows of this file take turns; apt would refuse the second one.
+INSTALL = echo installing: $1 && $(SUDO) $$(command -v flock >/dev/null && echo flock /var/lib/apt) \
+  sh -c "apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $1" >/dev/null
+HAVE = PATH="$$PATH:/sbin:/usr/sbin"; $1 >/dev/null 2>&1 || { $(call INSTALL,$2); }
+
 # For RocksDB and its bindings (libclang), the real etcd (pip), and disk faults in tests (strace, e2fsprogs).
 packages:
 	@command -v cargo >/dev/null || { echo "no cargo: install a Rust toolchain first, see https://rustup.rs"; exit 1; }
@@ -37,10 +43,7 @@ packages:
 	PATH="$$PATH:/sbin:/usr/sbin" command -v mkfs.ext4 >/dev/null || missing="$$missing e2fsprogs"; \
 	if [ -n "$$LIBCLANG_PATH" ] || { ls /usr/lib/*/libclang-[0-9]*.so* || ls /usr/lib/llvm-*/lib/libclang.so* ; } >/dev/null 2>&1 && ls -d /usr/lib/llvm-*/lib/clang /usr/lib/clang/*/include >/dev/null 2>&1; then :; else \
 	  missing="$$missing libclang-dev"; fi; \
-	if [ -n "$$missing" ]; then \
-	  echo "installing:$$missing"; \
-	  $(SUDO) apt-get update -qq && DEBIAN_FRONTEND=noninteractive $(SUDO) apt-get install -y -qq --no-install-recommends $$missing >/dev/null; \
-	fi
+	[ -z "$$missing" ] || { $(call INSTALL,$$missing); }
 
 rocksdb: packages
 	@store/rocksdb.sh
@@ -112,28 +115,11 @@ kubectl: packages
 
 # A browser: tests open the status page with it.
 browser: packages
-	@command -v chromium >/dev/null || { \
-	  echo "installing: chromium (290 MB unpacked)"; \
-	  $(SUDO) apt-get update -qq && DEBIAN_FRONTEND=noninteractive $(SUDO) apt-get install -y -qq --no-install-recommends chromium >/dev/null; }
+	@$(call HAVE,command -v chromium,chromium)
 
-# A program with another client library than ours, which tests run against Holdfast. Building that library takes a
-# protoc, which comes from PyPI if it is missing; so the program is not part of the workspace.
-OTHER_CLIENT := $(TOOLS)/bin/etcd-client-check
-PROTOC_WHEEL := 1.85.1
-other-client: packages $(OTHER_CLIENT)
-$(OTHER_CLIENT): $(wildcard server/tests/etcd_client/Cargo.* server/tests/etcd_client/src/*)
-	@export PROTOC="$$(command -v protoc)"; \
-	if [ -z "$$PROTOC" ]; then \
-	  export PROTOC="$(TOOLS)/protoc-$(PROTOC_WHEEL)/protoc"; \
-	  [ -x "$$PROTOC" ] || { \
-	    echo "fetching protoc (PyPI: grpcio-tools)"; \
-	    python3 -m pip install --quiet --disable-pip-version-check --root-user-action=ignore --no-compile --target "$$(dirname "$$PROTOC")/lib" grpcio-tools==$(PROTOC_WHEEL) || exit 1; \
-	    printf '#!/bin/sh\nPYTHONPATH="%s" exec python3 -m grpc_tools.protoc "$$@"\n' "$$(dirname "$$PROTOC")/lib" >"$$PROTOC"; \
-	    chmod +x "$$PROTOC"; }; \
-	fi; \
-	echo "building a program on the crate etcd-client (one to three minutes)"; \
-	cargo build --quiet --locked --manifest-path server/tests/etcd_client/Cargo.toml --target-dir "$(TOOLS)/etcd-client" || exit 1; \
-	mkdir -p "$(TOOLS)/bin" && cp "$(TOOLS)/etcd-client/debug/etcd-client-check" "$@.part" && mv "$@.part" "$@"
+# Tests use the crate etcd-client, and its build runs protoc. Holdfast itself needs none.
+protoc: packages
+	@$(call HAVE,protoc -o /dev/null google/protobuf/struct.proto,protobuf-compiler libprotobuf-dev)
 
 # Small operators that use public client libraries, for the resource API: client-go, the Python client and kopf. And a
 # program on the storage package of kube-apiserver, for the etcd port. Those in Rust (kube-rs, and the example of our own
@@ -155,10 +141,12 @@ $(KUBE_APISERVER): $(wildcard server/tests/kube_apiserver/*)
 	echo "building a program on the storage package of kube-apiserver (one to two minutes)"; \
 	mkdir -p "$(TOOLS)/bin" && cd server/tests/kube_apiserver && \
 	CGO_ENABLED=0 go test -c -vet=off $(GO_QUICKLY) -o "$@.part" . && mv "$@.part" "$@"
+# Half of the Python client is a copy of it for asyncio. No test uses that, and compiling it takes long.
 $(PYTHON_CLIENTS): server/tests/operators/requirements.txt
 	@echo "fetching the Python client and kopf (PyPI: $<)"; \
 	rm -rf "$(@D)" "$(@D).part" && \
-	python3 -m pip install --quiet --disable-pip-version-check --root-user-action=ignore --no-deps --target "$(@D).part" -r $< && \
+	python3 -m pip install --quiet --disable-pip-version-check --root-user-action=ignore --no-deps --no-compile --target "$(@D).part" -r $< && \
+	python3 -m compileall -q -x /kubernetes/aio/ "$(@D).part" && \
 	cp $< "$(@D).part/$(@F)" && mv "$(@D).part" "$(@D)"
 
 build: setup
@@ -234,12 +222,12 @@ audit: packages
 # everything would be built again.
 TESTS := cargo test --workspace --locked
 BUILD_TESTS := cargo build --workspace --locked --bins --examples --tests
-tools: etcd other-client kubectl browser operators network
-tests-built: setup tools
+tools: etcd kubectl browser operators network
+tests-built: setup protoc tools
 	$(BUILD_TESTS)
 
 # Clippy builds the tests (see .cargo/rustc.sh), and cargo repeats the warnings of crates that are built already.
-lint: setup
+lint: setup protoc
 	cargo fmt --all --check
 	@cargo clippy --version
 	@warnings=$$(MAKEFLAGS= $(BUILD_TESTS) --quiet 2>&1) && [ -z "$$warnings" ] || { echo "$$warnings"; echo "warnings count as errors"; exit 1; }
@@ -248,47 +236,55 @@ lint: setup
 doc: setup
 	RUSTDOCFLAGS=-Dwarnings cargo doc --workspace --no-deps --locked
 
-# Tests that wait for real processes leave much of the machine idle, and so do real faults. They run side by side. Tests that
-# only compute and the mutants get what is left. The output of a row in the background comes when it has ended.
-COMPUTE := cel fuzz log simulation state
-AFTER_FAULTS := command_line
+# Tests that wait for real processes leave much of the machine idle, and so do real faults. They run side by side. Unit tests,
+# tests that only compute and the mutants get what is left. The output of a row in the background comes when it has ended.
+COMPUTE := cel decoders fuzz log state
+AFTER_FAULTS := command_line processes
 TARGETS := $(sort $(basename $(notdir $(wildcard */tests/*.rs */*/tests/*.rs) $(patsubst %/main.rs,%,$(wildcard */tests/*/main.rs */*/tests/*/main.rs)))))
-test: setup
+LOGS := target/test-logs
+test: packages
 	cargo fmt --all --check
 	@# Cargo often leaves a processor idle, and so does a download. So other people's programs are fetched and built beside it.
 	@$(MAKE) --no-print-directory tools & \
-	$(BUILD_TESTS); built=$$?; wait $$! && exit $$built
+	$(MAKE) --no-print-directory setup protoc && $(BUILD_TESTS); built=$$?; wait $$! && exit $$built
 	@$(MAKE) --no-print-directory lint
-	@$(MAKE) --no-print-directory --jobs=3 --keep-going waiting-in-view breaking-in-background computing-in-background || \
-	{ echo "The tests that failed, once more. Whole logs: target/*.log"; sed -n '/^failures:$$/,/^test result/p' target/waiting.log target/breaking.log target/computing.log; exit 1; }
+	@rm -rf $(LOGS) && mkdir -p $(LOGS)
+	@$(MAKE) --no-print-directory --jobs=4 --keep-going calm computing-in-background simulating-in-background || \
+	{ echo "The tests that failed, once more. Whole logs: $(LOGS)"; sed -n '/^failures:$$/,/^test result/p' $(LOGS)/*; exit 1; }
 	@$(MAKE) --no-print-directory alone
 
 %-in-view:
-	@bash -o pipefail -c '$(MAKE) --no-print-directory $* 2>&1 | tee target/$*.log'
+	@bash -o pipefail -c '$(MAKE) --no-print-directory $* 2>&1 | tee $(LOGS)/$*.log'
 
 %-in-background:
-	@$(MAKE) --no-print-directory $* >target/$*.log 2>&1; status=$$?; cat target/$*.log; exit $$status
+	@$(MAKE) --no-print-directory $* >$(LOGS)/$*.log 2>&1; status=$$?; cat $(LOGS)/$*.log; exit $$status
+
+waiting:
+	RUST_TEST_THREADS=$$(($$(nproc) + 1)) $(TESTS) --no-fail-fast $(addprefix --test ,$(filter-out simulation $(COMPUTE) $(AFTER_FAULTS),$(TARGETS)))
 
 breaking: faults
 	$(TESTS) --no-fail-fast $(AFTER_FAULTS:%=--test %)
 
 computing:
-	chrt --idle 0 $(TESTS) --no-fail-fast $(COMPUTE:%=--test %)
+	nice $(TESTS) --no-fail-fast --lib --bins; units=$$?; chrt --idle 0 $(TESTS) --no-fail-fast $(COMPUTE:%=--test %) && exit $$units
+	nice $(TESTS) --doc
+
+simulating:
+	chrt --idle 0 $(TESTS) --test simulation
 	chrt --idle 0 $(MAKE) --no-print-directory mutants
 
-waiting:
-	RUST_TEST_THREADS=$$(($$(nproc) + 1)) $(TESTS) --no-fail-fast --lib --bins $(addprefix --test ,$(filter-out $(COMPUTE) $(AFTER_FAULTS),$(TARGETS)))
-	$(TESTS) --doc
-
-# Tests that measure times: they need the machine for themselves, and the disk with what others wrote.
-alone:
+# No election may happen in these tests. So they begin when only the rows of low priority are left.
+calm: waiting-in-view breaking-in-background
 	@sync
 	$(TESTS) --test cluster -- --ignored --test-threads=1 leadership::a_slow leadership::full_load
+
+# Tests that measure times: they need the machine for themselves.
+alone:
 	$(TESTS) --test etcd -- --ignored --test-threads=1 tls::handshakes
 	$(TESTS) --test api -- --ignored busy::a_transaction_with_many_levels
 
 # Faults that are built in on purpose: a test must catch each of them. See store/src/mutant.rs.
-mutants: setup
+mutants: setup protoc
 	$(TESTS) --no-run
 	$$(ls -t target/debug/deps/mutants-* | grep -v '\.d$$' | head -1) --ignored --nocapture
 
@@ -296,13 +292,13 @@ mutants: setup
 # root, only the faults that need none. Members must reach one hash; how fast is measured on a quiet machine.
 FAULT_MINUTES ?= 3
 FAULT_SEED ?= 15
-faults: setup network
+faults: setup protoc network
 	$(TESTS) --no-run
 	target/debug/jepsen suite --binary target/debug/holdfast --minutes $(FAULT_MINUTES) --converge-ms 15000 --least-faults 15 --least-kinds 6 --seed $(FAULT_SEED)
 
 # Tests and real faults with new seeds until the time is over. In the end it shows how to repeat each case that failed.
 explore: MINUTES = 60
-explore: setup network etcd other-client kubectl kubernetes browser operators
+explore: setup protoc network etcd kubectl kubernetes browser operators
 	@jepsen/explore.sh $(MINUTES)
 
 # Asks the real kube-apiserver and its CEL the same as Holdfast. With RECORD=1 it keeps their answers, which `make test` repeats.
@@ -400,14 +396,8 @@ jepsen: setup network
 
 # Tools that make networks between processes, for clusters under faults.
 network:
-	@missing=""; \
-	PATH="$$PATH:/sbin:/usr/sbin"; \
-	command -v ip >/dev/null || missing="$$missing iproute2"; \
-	command -v nft >/dev/null || missing="$$missing nftables"; \
-	if [ -n "$$missing" ]; then \
-	  echo "installing:$$missing"; \
-	  $(SUDO) apt-get update -qq && DEBIAN_FRONTEND=noninteractive $(SUDO) apt-get install -y -qq --no-install-recommends $$missing >/dev/null; \
-	fi
+	@$(call HAVE,command -v ip,iproute2)
+	@$(call HAVE,command -v nft,nftables)
 
 clean:
 	cargo clean

@@ -15,13 +15,17 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use machinery::decode::{Media, conform, decode};
 use machinery::encode::protobuf::{Typed, Writer};
-use machinery::json::{Value, json};
+use machinery::json::{Map, Value, json};
 use machinery::patch::{self, PatchType};
 use machinery::schema::Schemas;
 use machinery::table::{self, Include};
 use machinery::{convert, defaults, validate};
 use manifests::Manifest;
 use mutate::{FORMATS, Format, Random, mutated};
+
+/// These tests allocate all the time. This is also the server's allocator.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Bodies a run, if BODIES does not say another number.
 const BODIES: usize = 200_000;
@@ -52,15 +56,10 @@ fn prepare(manifest: &Manifest, object: &mut Value) {
 fn without_zeros(value: Value) -> Value {
     let is_zero = |value: &Value| {
         matches!(value, Value::Null | Value::Bool(false))
-            || [
-                json!(0),
-                json!(0.0),
-                json!(""),
-                json!("0"),
-                json!([]),
-                json!({}),
-            ]
-            .contains(value)
+            || value.as_f64() == Some(0.0)
+            || matches!(value.as_str(), Some("" | "0"))
+            || value.as_array().is_some_and(Vec::is_empty)
+            || value.as_object().is_some_and(Map::is_empty)
     };
     match value {
         Value::Object(fields) => {

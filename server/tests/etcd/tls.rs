@@ -522,12 +522,12 @@ fn crowd(tls: &Arc<Tls>, endpoint: &str, period: Duration) -> u32 {
 #[tokio::test]
 #[ignore = "needs the machine for itself: make test runs it after the others"]
 async fn handshakes_at_ten_thousand_a_minute_do_not_double_the_p99_of_others() {
-    const TURNS: u32 = 20;
-    const TURN: Duration = Duration::from_secs(1);
+    const TURNS: u32 = 40;
+    const TURN: Duration = Duration::from_millis(250);
     let secure = Secure::start(&[]);
     let client = secure.client().await;
     client.put("key", "value").await.unwrap();
-    reads(&client, 2 * TURN).await;
+    reads(&client, 4 * TURN).await;
     let (mut alone, mut beside, mut done) = (Vec::new(), Vec::new(), 0);
     let tls = secure.tls();
     // In turns, so that whatever else the machine does slows both down.
@@ -541,6 +541,6 @@ async fn handshakes_at_ten_thousand_a_minute_do_not_double_the_p99_of_others() {
     let (alone, beside) = (p99(alone), p99(beside));
     eprintln!("p99 alone {alone:?}, beside {done} handshakes {beside:?}");
     // A slow machine manages fewer than it is asked for.
-    assert!(done > 50 * TURNS, "only {done} handshakes");
+    assert!(done > 13 * TURNS, "only {done} handshakes");
     assert!(beside <= 2 * alone, "{beside:?} instead of {alone:?}");
 }

@@ -32,7 +32,7 @@ pub(crate) fn built(name: &str) -> PathBuf {
     path
 }
 
-/// The path of `etcd`, `etcdctl` or `etcdutl`, or of the program that uses the other client library.
+/// The path of `etcd`, `etcdctl` or `etcdutl`, or of another program that the Makefile installs.
 pub(crate) fn tool(name: &str) -> PathBuf {
     if let ("etcd", Some(path)) = (name, chosen()) {
         return path;
@@ -40,7 +40,7 @@ pub(crate) fn tool(name: &str) -> PathBuf {
     let path = tools().join("bin").join(name);
     assert!(
         path.exists(),
-        "{} is missing: run `make etcd other-client` once",
+        "{} is missing: run `make tools` once",
         path.display()
     );
     path

@@ -12,3 +12,7 @@ mod space;
 mod subsets;
 mod threads;
 mod verify;
+
+/// These tests allocate all the time. This is also the server's allocator.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

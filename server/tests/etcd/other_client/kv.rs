@@ -28,7 +28,10 @@ pub(crate) async fn work(mut client: Client) -> Result<()> {
         .with_sort(SortTarget::Value, SortOrder::Descend)
         .with_limit(2);
     let answer = client.get("k/", Some(options)).await?;
-    ensure!(pairs(&answer)? == [("k/a", "4"), ("k/c", "3")], "{answer:?}");
+    ensure!(
+        pairs(&answer)? == [("k/a", "4"), ("k/c", "3")],
+        "{answer:?}"
+    );
     ensure!(answer.count() == 3 && answer.more());
     let past = previous.mod_revision();
     let answer = client
@@ -70,9 +73,9 @@ pub(crate) async fn work(mut client: Client) -> Result<()> {
     client.compact(revision, None).await?;
     let options = GetOptions::new().with_revision(past);
     match client.get("k/a", Some(options)).await {
-        Err(Error::GRpcStatus(status)) => ensure!(
-            status.message() == "etcdserver: mvcc: required revision has been compacted"
-        ),
+        Err(Error::GRpcStatus(status)) => {
+            ensure!(status.message() == "etcdserver: mvcc: required revision has been compacted")
+        }
         other => anyhow::bail!("{other:?}"),
     }
     Ok(())

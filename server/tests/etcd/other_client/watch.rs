@@ -106,7 +106,10 @@ pub(crate) async fn work(mut client: Client) -> Result<()> {
 
     stream.cancel(0).await?;
     let canceled = next(&mut stream).await?;
-    ensure!(canceled.watch_id() == 0 && canceled.canceled(), "{canceled:?}");
+    ensure!(
+        canceled.watch_id() == 0 && canceled.canceled(),
+        "{canceled:?}"
+    );
     client.put("w/a", "6", None).await?;
     client.put("x", "7", None).await?;
     ensure!(
