@@ -329,7 +329,7 @@ async fn leaders_are_removed_until_one_member_is_left() {
 
 /// A member that is alone syncs lone writes later than one in a larger cluster. While the cluster grows and shrinks
 /// under a writer, no write may be lost, be there twice, or differ between members.
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn no_write_is_lost_while_a_single_member_cluster_grows_and_shrinks() {
     let folder = TempDir::new().unwrap();
     let peers = [(); 2].map(|()| format!("http://127.0.0.1:{}", node::free_port()));
@@ -355,6 +355,13 @@ async fn no_write_is_lost_while_a_single_member_cluster_grows_and_shrinks() {
     let first = launch("first", 0, &alone, "new");
     let client = client::raw::connect(first.endpoint.clone()).await.unwrap();
     let (stop, is_over) = tokio::sync::watch::channel(false);
+    let (tell, mut written) = tokio::sync::watch::channel(());
+    let mut writes_go_on = async || {
+        for _ in 0..10 {
+            let next = tokio::time::timeout(PATIENCE, written.changed()).await;
+            next.expect("no write is acknowledged").unwrap();
+        }
+    };
     let writer = {
         let client = client.clone();
         tokio::spawn(async move {
@@ -363,7 +370,10 @@ async fn no_write_is_lost_while_a_single_member_cluster_grows_and_shrinks() {
             while !*is_over.borrow() {
                 tried += 1;
                 match client.put("count", tried.to_string()).await {
-                    Ok(_) => acknowledged = tried,
+                    Ok(_) => {
+                        acknowledged = tried;
+                        tell.send_replace(());
+                    }
                     Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
                 }
             }
@@ -381,6 +391,7 @@ async fn no_write_is_lost_while_a_single_member_cluster_grows_and_shrinks() {
         let members = format!("{alone},{name}={}", peers[1]);
         let mut second = launch(&name, 1, &members, "existing");
         insist(&first.endpoint, &["member", "promote", &id]);
+        writes_go_on().await;
         let hash = async |endpoint: &str, revision: i64| {
             let client = client::raw::connect(endpoint.to_owned()).await.unwrap();
             let request = HashKvRequest { revision };
@@ -398,7 +409,7 @@ async fn no_write_is_lost_while_a_single_member_cluster_grows_and_shrinks() {
         assert_eq!(found.hash, newest.hash, "at {}", newest.hash_revision);
         insist(&first.endpoint, &["member", "remove", &id]);
         second.wait_for_log("this member was removed from the cluster");
-        tokio::time::sleep(Duration::from_millis(300)).await;
+        writes_go_on().await;
     }
     // The first member is alone again, and is killed in the middle of a write.
     first.signal(Signal::KILL);
@@ -409,7 +420,6 @@ async fn no_write_is_lost_while_a_single_member_cluster_grows_and_shrinks() {
     let client = client::raw::connect(first.endpoint.clone()).await.unwrap();
     let found = client.get("count").await.unwrap().unwrap();
     let found: u64 = String::from_utf8_lossy(&found.value).parse().unwrap();
-    assert!(acknowledged > 20, "{acknowledged}");
     assert!(
         (acknowledged..=tried).contains(&found),
         "{acknowledged} was acknowledged, {tried} tried, and {found} is there"

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -33,6 +33,7 @@ struct Load {
 struct Shared {
     /// Where each member is reached now.
     endpoints: Mutex<Vec<String>>,
+    acknowledged: AtomicUsize,
     is_over: AtomicBool,
 }
 
@@ -51,6 +52,7 @@ async fn write(place: usize, shared: Arc<Shared>) -> Vec<String> {
                     break;
                 }
                 acknowledged.push(key);
+                shared.acknowledged.fetch_add(1, Ordering::Relaxed);
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         }
@@ -89,12 +91,16 @@ impl Load {
 
     /// Every acknowledged write is on every member.
     async fn ends_well(self, cluster: &mut Cluster) {
+        let deadline = Instant::now() + PATIENCE;
+        while self.shared.acknowledged.load(Ordering::Relaxed) < 100 {
+            assert!(Instant::now() < deadline, "too few writes are acknowledged");
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
         self.shared.is_over.store(true, Ordering::Relaxed);
         let mut acknowledged = Vec::new();
         for writer in self.writers {
             acknowledged.extend(writer.await.unwrap());
         }
-        assert!(acknowledged.len() > 100, "{}", acknowledged.len());
         cluster.agree().await;
         let own = ListOptions {
             serializable: true,
