@@ -84,7 +84,9 @@ fn main(args: &Args) -> Result<()> {
         let mut paced = Vec::new();
         setup.run(server, |plane| {
             prepare(plane)?;
-            (0..rounds).try_for_each(|_| round(plane, &mut note).map(|more| paced.extend(more)))
+            (0..rounds).try_for_each(|number| {
+                round(plane, number, &mut note).map(|more| paced.extend(more))
+            })
         })?;
         undisturbed(&paced).for_each(|one| note(one.row, one.value));
         note(CALM, undisturbed(&paced).count() as f64);
@@ -122,9 +124,9 @@ fn beside_older(args: &Args, binary: &str, rounds: u32) -> Result<()> {
             prepare(now)?;
             let sides = NAMES.into_iter().zip([&*now, &*before]);
             (0..rounds)
-                .flat_map(|_| sides.clone())
-                .try_for_each(|(name, plane)| {
-                    round(plane, &mut |row, value| {
+                .flat_map(|number| sides.clone().map(move |side| (number, side)))
+                .try_for_each(|(number, (name, plane))| {
+                    round(plane, number, &mut |row, value| {
                         found.push(Found::one(row, name, value))
                     })
                     .map(drop)
@@ -188,7 +190,7 @@ fn prepare(plane: &mut Plane) -> Result<()> {
     Ok(())
 }
 
-fn round(plane: &Plane, note: &mut dyn FnMut(&str, f64)) -> Result<[Paced; 2]> {
+fn round(plane: &Plane, number: u32, note: &mut dyn FnMut(&str, f64)) -> Result<[Paced; 2]> {
     // Each call has another number of replicas, so that it changes its object even if it is the only one of a turn.
     let calls = &Cell::new(1);
     let deployment = |method: Method, kind: &'static str| {
@@ -214,8 +216,13 @@ fn round(plane: &Plane, note: &mut dyn FnMut(&str, f64)) -> Result<[Paced; 2]> {
         deployment(Method::PUT, "owned"),
         deployment(Method::PUT, "unowned"),
     );
-    let both = costs(&[(plane, &plane.api, &owned), (plane, &plane.api, &unowned)])?;
-    let (with, without) = (both[0], both[1]);
+    // The first turn pays for what the applies have left to do. So each sort begins every other round.
+    let first = usize::from(number % 2 == 1);
+    let mut sorts: [(_, _, Calls<'_>); 2] =
+        [(plane, &plane.api, &owned), (plane, &plane.api, &unowned)];
+    sorts.swap(0, first);
+    let both = costs(&sorts)?;
+    let (with, without) = (both[first], both[1 - first]);
     note(UPDATE, with);
     note(UNOWNED, without);
     note(OWNERS, (with / without - 1.0) * 100.0);
