@@ -238,7 +238,7 @@ doc: setup
 
 # Tests that wait for real processes leave much of the machine idle, and so do real faults. They run side by side. Unit tests,
 # tests that only compute and the mutants get what is left. The output of a row in the background comes when it has ended.
-COMPUTE := cel decoders fuzz log state
+COMPUTE := cel fuzz log state
 AFTER_FAULTS := command_line processes
 TARGETS := $(sort $(basename $(notdir $(wildcard */tests/*.rs */*/tests/*.rs) $(patsubst %/main.rs,%,$(wildcard */tests/*/main.rs */*/tests/*/main.rs)))))
 LOGS := target/test-logs
