@@ -25,8 +25,8 @@ help:
 
 setup: packages rocksdb
 
-# Shell code that installs Debian's packages: $(call INSTALL,packages). Only if a check fails: $(call HAVE,check,packages)
-# The lock lets two rows of this file take turns; apt would refuse the second one.
+# $(call INSTALL,packages) installs Debian's packages. $(call HAVE,check,packages) does so only if the check fails.
+# Two recipes may install at the same time. apt would refuse the second one, so it waits for a lock.
 INSTALL = echo installing: $1 && $(SUDO) $$(command -v flock >/dev/null && echo flock /var/lib/apt) \
   sh -c "apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $1" >/dev/null
 HAVE = PATH="$$PATH:/sbin:/usr/sbin"; $1 >/dev/null 2>&1 || { $(call INSTALL,$2); }
