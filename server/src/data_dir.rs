@@ -130,10 +130,7 @@ pub enum DataDirError {
         found: String,
     },
     /// The folder of an etcd.
-    #[error(
-        "{path} is the data folder of an etcd, and Holdfast cannot use it directly. To copy the data, stop etcd cleanly (SIGTERM), run `holdfast snapshot restore {path}/snap/db --skip-hash-check --data-dir NEW`, and start holdfast with --data-dir NEW. This changes nothing in etcd's folder",
-        path = .0.display()
-    )]
+    #[error("{} is the data folder of an etcd, and Holdfast cannot use it directly", .0.display())]
     OfEtcd(PathBuf),
     /// A file that is needed to use the data cannot be read.
     #[error("{} is damaged: {reason}; restore it from a backup, or move the whole folder away to start empty", path.display())]

@@ -12,6 +12,7 @@ mod notify;
 mod peers;
 mod process;
 mod quarantine;
+mod takeover;
 
 use std::io;
 use std::net::SocketAddr;
@@ -66,6 +67,14 @@ pub enum StartError {
     /// The data folder cannot be used.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
+    /// The data folder is that of an etcd.
+    #[error("{refusal}. {advice}")]
+    OfEtcd {
+        /// Says so.
+        refusal: String,
+        /// How to copy its data.
+        advice: String,
+    },
     /// The log cannot be used.
     #[error("cannot open the raft log")]
     Log(#[from] LogError),

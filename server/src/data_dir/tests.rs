@@ -153,7 +153,7 @@ fn etcd_folders_and_plain_files_are_refused_and_not_changed() {
     let folder = tempfile::tempdir().unwrap();
     fs::create_dir_all(folder.path().join("member/snap")).unwrap();
     let error = open(folder.path()).unwrap_err().to_string();
-    assert!(error.contains("member/snap/db --skip-hash"), "{error}");
+    assert!(error.contains("data folder of an etcd"), "{error}");
     assert!(!folder.path().join("member/lock").exists());
 
     let file = folder.path().join("file");

@@ -32,6 +32,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use machinery::kind::{Kind, Kinds};
+use rustix::fs::{FileType, Mode, fchmod, fstat};
 
 pub use self::door::Door;
 pub(crate) use self::keeper::run as look_after;
@@ -103,6 +104,12 @@ pub fn print_kubeconfig(data_dir: &std::path::Path) -> ExitCode {
         )
     });
     let printed = written.and_then(|text| {
+        // If the shell has made a file for this, others could read the administrator's key in it.
+        let out = std::io::stdout();
+        if fstat(&out).is_ok_and(|found| FileType::from_raw_mode(found.st_mode).is_file()) {
+            // The file may belong to somebody else, who then has decided that.
+            let _ = fchmod(&out, Mode::RUSR | Mode::WUSR);
+        }
         let printed = std::io::stdout().write_all(&text);
         printed.map_err(|error| error.to_string())
     });

@@ -7,7 +7,7 @@ use store::fs::{MemoryFs, RealFs, WalFs};
 
 use super::StartError;
 use crate::config::Config;
-use crate::data_dir::{DataDir, Identity};
+use crate::data_dir::{DataDir, DataDirError, Identity};
 use crate::disk_space;
 use crate::peer::greeting::Starts;
 
@@ -49,7 +49,14 @@ impl Home {
             config.wal_dir.as_deref(),
             config.accepted_copy.as_deref(),
             bootstrap,
-        )?;
+        )
+        .map_err(|error| match &error {
+            StartError::DataDir(DataDirError::OfEtcd(member)) => StartError::OfEtcd {
+                refusal: error.to_string(),
+                advice: super::takeover::advice(config, member),
+            },
+            _ => error,
+        })?;
         if let Some(warning) = folder.warning() {
             tracing::warn!("{warning}");
         }

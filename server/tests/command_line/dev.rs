@@ -204,7 +204,7 @@ fn three_nodes_start_one_is_killed_and_restarted_and_all_stop() {
     let pids = dev.pids();
     kill_process(dev.pid(&leader), Signal::KILL).unwrap();
     let line = dev.wait_for(&format!("{leader} has ended (signal: 9 (SIGKILL))"));
-    assert!(line.contains("The last line of "), "{line}");
+    dev.wait_for("The last line of ");
     assert!(
         line.contains("The other 2 go on. Start it again: "),
         "{line}"
@@ -218,10 +218,13 @@ fn three_nodes_start_one_is_killed_and_restarted_and_all_stop() {
     let reason = dead.unwrap()["reason"].as_str().unwrap();
     assert!(reason.contains("nobody listens there"), "{reason}");
 
-    // A node that has ended can be restarted, and so can one that runs.
+    // A node that has ended can be restarted, and so can one that runs, or that is paused.
     let mut pids = pids;
-    for name in [&*leader, "n1"] {
+    for (name, is_paused) in [(&*leader, false), ("n1", false), ("n2", true)] {
         let before = dev.pid(name);
+        if is_paused {
+            kill_process(before, Signal::STOP).unwrap();
+        }
         let (code, text) = restart(folder.path(), name);
         assert_eq!((code, &*text), (Some(0), &*format!("{name} runs again.\n")));
         dev.wait_for(&format!("{name} starts again."));

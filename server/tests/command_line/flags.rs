@@ -457,3 +457,29 @@ fn a_node_without_arguments_prints_which_command_to_type_next() {
     );
     assert!(fs::metadata(folder.path().join("default.etcd/member/identity.json")).is_ok());
 }
+
+#[test]
+fn a_kubeconfig_that_is_printed_into_a_file_is_only_for_its_owner() {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("admin.kubeconfig"), "key").unwrap();
+    let copy = folder.path().join("copy");
+    let file = fs::File::create(&copy).unwrap();
+    file.set_permissions(fs::Permissions::from_mode(0o644))
+        .unwrap();
+    let mut command = holdfast(&["kubeconfig", "--data-dir"]);
+    assert!(
+        command
+            .arg(folder.path())
+            .stdout(file)
+            .status()
+            .unwrap()
+            .success()
+    );
+    assert_eq!(fs::read_to_string(&copy).unwrap(), "key");
+    assert_eq!(
+        fs::metadata(&copy).unwrap().permissions().mode() & 0o777,
+        0o600
+    );
+}

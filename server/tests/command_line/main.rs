@@ -7,4 +7,5 @@ mod flags;
 mod migrate;
 #[path = "../node/mod.rs"]
 mod node;
+mod takeover;
 mod units;

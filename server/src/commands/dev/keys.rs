@@ -82,9 +82,11 @@ fn read(sender: &UnboundedSender<u8>) {
             thread::sleep(PAUSE);
             continue;
         }
-        let mut key = [0];
-        match rustix::io::read(&stdin, &mut key) {
-            Ok(1) if sender.send(key[0]).is_ok() => {}
+        let mut bytes = [0; 64];
+        match rustix::io::read(&stdin, &mut bytes) {
+            Ok(1) if sender.send(bytes[0]).is_ok() => {}
+            // Keys such as F5 send several bytes at once, with digits among them. So does pasted text.
+            Ok(2..) => {}
             _ => return,
         }
     }

@@ -224,6 +224,7 @@ impl Cluster {
     async fn look(&mut self) {
         let asked_for = self.processes.iter_mut().filter(|node| node.is_asked_for());
         asked_for.for_each(Process::restart);
+        self.processes.iter().for_each(Process::hurry);
         self.reap();
         join_all(self.processes.iter_mut().map(Process::ask)).await;
         // A node may have ended while it was asked.
@@ -258,8 +259,9 @@ impl Cluster {
             } else if let Some(status) = ended {
                 let (name, last_words) = (process.name.clone(), process.last_words());
                 let rest = self.rest(&name);
-                self.screen
-                    .say(&format!("{name} has ended ({status}). {rest} {last_words}"));
+                self.screen.say(&format!(
+                    "{name} has ended ({status}). {rest}\n{last_words}"
+                ));
             }
         }
     }
@@ -287,10 +289,13 @@ impl Cluster {
         if all == 1 {
             return "It was the only one.".to_owned();
         }
+        if running == 0 {
+            return "It was the last one.".to_owned();
+        }
         let rest = if running >= majority {
             format!("The other {running} go on.")
         } else {
-            format!("{running} of {all} are left: too few for writes, which need {majority}.")
+            format!("That leaves {running} of {all}, and writes need {majority}.")
         };
         format!("{rest} Start it again: {}", self.restart_command(name))
     }
@@ -371,29 +376,31 @@ impl Cluster {
         let all_answer = self.processes.iter().all(is_ready);
         if all_answer && !self.is_complete {
             self.is_complete = true;
-            self.screen
-                .say(&format!("All nodes answer; {leader} is the leader."));
-            self.tell_strangers();
+            let all_well = || format!("All nodes answer; {leader} is the leader.");
+            self.screen.say(&self.strangers().unwrap_or_else(all_well));
         }
     }
 
-    /// Warns if the nodes do not belong together: one of them was recovered, or its folder comes from elsewhere.
-    fn tell_strangers(&mut self) {
+    /// A warning if the nodes do not belong together: one of them was recovered, or its folder comes from elsewhere.
+    fn strangers(&self) -> Option<String> {
         let mut clusters: BTreeMap<u64, Vec<&str>> = BTreeMap::new();
         for process in &self.processes {
             let header = process.status().and_then(|status| status.header.as_ref());
             let id = header.map_or(0, |header| header.cluster_id);
             clusters.entry(id).or_default().push(&process.name);
         }
-        if clusters.len() > 1 {
-            let groups: Vec<_> = clusters.values().map(|names| names.join(" and ")).collect();
-            self.screen.say(&format!(
+        let groups: Vec<_> = clusters
+            .values()
+            .map(|names| format!("({})", names.join(", ")))
+            .collect();
+        (groups.len() > 1).then(|| {
+            format!(
                 "These nodes are not in one cluster, and do not share their data: {}. This happens after `holdfast recover`. \
-                 To start from scratch: {} dev --fresh",
-                groups.join("; "),
+                 To delete all their data and begin again: {} dev --fresh",
+                groups.join(" and "),
                 program()
-            ));
-        }
+            )
+        })
     }
 
     /// Ends all nodes in order.

@@ -6,13 +6,13 @@ use std::net::TcpListener;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use proto::etcd::etcdserverpb::StatusResponse;
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::Failure;
 use super::folder::Folder;
+use super::{Failure, STOP_PATIENCE};
 use crate::channel::Dialer;
 use crate::commands::status::ask::{Endpoint, Silence};
 use crate::commands::status::{role, size};
@@ -57,8 +57,8 @@ pub(super) struct Process {
     has_answered: bool,
     /// Whether it has told where clients reach each member.
     knows_all: bool,
-    /// Whether it is to start again as soon as it has ended.
-    starts_again: bool,
+    /// When it was told to end, if it is to start again after that.
+    restarts_since: Option<Instant>,
 }
 
 impl Process {
@@ -82,7 +82,7 @@ impl Process {
             answer: None,
             has_answered: false,
             knows_all: false,
-            starts_again: false,
+            restarts_since: None,
         }
     }
 
@@ -171,27 +171,38 @@ impl Process {
 
     /// Ends the node, if it runs, and starts it again. The second call kills it.
     pub(super) fn restart(&mut self) {
-        self.signal(if self.starts_again {
-            Signal::KILL
-        } else {
-            Signal::TERM
-        });
-        self.starts_again = true;
+        if self.restarts_since.is_some() {
+            return self.signal(Signal::KILL);
+        }
+        self.signal(Signal::TERM);
+        // A node that was paused cannot end.
+        self.signal(Signal::CONT);
+        self.restarts_since = Some(Instant::now());
+    }
+
+    /// Kills the node if it is to restart, and takes too long to end.
+    pub(super) fn hurry(&self) {
+        if self
+            .restarts_since
+            .is_some_and(|since| since.elapsed() > STOP_PATIENCE)
+        {
+            self.signal(Signal::KILL);
+        }
     }
 
     /// Whether it has ended and is to start again.
     pub(super) fn is_to_start(&self) -> bool {
-        self.starts_again && self.child.is_none()
+        self.restarts_since.is_some() && self.child.is_none()
     }
 
     /// Whether there is a new request for a restart.
     pub(super) fn is_asked_for(&self) -> bool {
-        !self.starts_again && self.request.exists()
+        self.restarts_since.is_none() && self.request.exists()
     }
 
     /// Forgets requests for a restart, since they are done.
     pub(super) fn forget_requests(&mut self) {
-        self.starts_again = false;
+        self.restarts_since = None;
         // Usually there is no such file.
         let _ = fs::remove_file(&self.request);
     }

@@ -86,8 +86,9 @@ pub(super) fn run(options: &RestoreOptions) -> Result<(), Failure> {
         versions,
         ..
     } = imported;
+    let oldest = compact_revision.max(1);
     say(&format!(
-        "restored {versions} versions at revision {revision}, compacted at {compact_revision}, into {}; \
+        "restored revisions {oldest} to {revision} (versions of keys: {versions}) into {}; \
          cluster {:x}, member {:x} ({:?})",
         config.data_dir.display(),
         identity.cluster_id,

@@ -147,7 +147,7 @@ impl Report {
             _ => format!("{answering} of {asked} answer."),
         };
         if self.clusters().len() > 1 {
-            text.push_str(" They do not belong to one cluster: look at the addresses.");
+            text.push_str(" They do not belong to one cluster: an address is wrong, or a member was recovered.");
         } else if let Some(leader) = self.leader {
             let terms = self
                 .answers()

@@ -23,6 +23,8 @@ function element(tag, properties, ...children) {
 
 async function ask(path, accept = "application/json") {
   const response = await fetch(path.replace(/^\//, ""), { headers: { Accept: accept }, cache: "no-store" });
+  // A proxy reports its own errors as plain text.
+  if (!response.ok && !response.headers.get("Content-Type")?.includes("json")) throw new Error(await response.text());
   const answer = await response.json();
   if (!response.ok) throw new Error(answer.message ?? response.statusText);
   return answer;
@@ -549,7 +551,7 @@ const APPLIED = "kubectl.kubernetes.io/last-applied-configuration";
 // Lines are compared with their secrets, but shown without them.
 function shownOf(line) {
   if (!line.isSecret) return line.text;
-  return line.path === "data" ? line.text.replace(/: .*/s, ": (hidden)") : "(hidden)";
+  return ["data", "metadata.annotations"].includes(line.path) ? line.text.replace(/: .*/s, ": (hidden)") : "(hidden)";
 }
 
 // A version as lines of YAML. Each line has the path of the field that it is in.
@@ -566,7 +568,8 @@ function linesOf(version) {
     }
     const entries = state.key.startsWith("/registry/") ? version.object?.metadata?.managedFields ?? [] : [];
     lines.push(...yaml(object, "", entries.map((entry) => ({ ...entry, set: entry.fieldsV1 ?? {} }))));
-    if (object?.kind === "Secret") lines.forEach((line) => { line.isSecret = /^(data|stringData)\b/.test(line.path); });
+    // Some tools keep a copy of a Secret in its annotations.
+    if (object?.kind === "Secret") lines.forEach((line) => { line.isSecret = /^(data|stringData|metadata\.annotations)\b/.test(line.path); });
   } else {
     const text = version.text ?? version.base64 ?? "";
     const isSecret = state.key.startsWith("/registry/secrets/");

@@ -90,7 +90,7 @@ pub(super) fn is_stranded(api: &Api, pod: &Value) -> Result<bool, Status> {
 /// Adds an event to a new pod that says why it stays `Pending`.
 pub(super) async fn explain(api: &Api, pod: &Value, change: &mut Change) -> Result<(), Status> {
     const MESSAGE: &str = "no scheduler runs, so nothing gives this pod a node. Holdfast keeps objects and runs nothing: \
-                           start kube-scheduler with it, or bind the pod yourself. One with --leader-elect=false is not noticed";
+                           start kube-scheduler with it, or bind the pod yourself. If a scheduler runs with --leader-elect=false, ignore this";
     let events = api.kind("", "v1", "events");
     let (namespace, name) = (meta::text(pod, "namespace"), meta::text(pod, "name"));
     let uid = meta::text(pod, "uid");

@@ -282,7 +282,7 @@ fn the_page_shows_why_an_object_waits_and_hides_the_values_of_secrets() {
         &json!({
             "apiVersion": "v1",
             "kind": "Secret",
-            "metadata": { "name": "door" },
+            "metadata": { "name": "door", "annotations": { "copy": "password:\nc2VzYW1l" } },
             "stringData": { "password": "sesame" },
         }),
     );

@@ -1,0 +1,79 @@
+//! A start on the data folder of an etcd says how to take the data over.
+
+use std::path::Path;
+use std::process::Command;
+
+use crate::node::real::{Etcd, peer_url, says};
+use crate::node::{Node, free_port};
+
+/// Starts Holdfast as the member `m1`.
+fn start(data_dir: &Path, peer: &str, cluster: &str) -> Node {
+    let client = format!("http://127.0.0.1:{}", free_port());
+    let flags = ["--log-format=console"];
+    Node::member(
+        &testkit::holdfast(),
+        data_dir,
+        "m1",
+        [&client, peer],
+        cluster,
+        &flags,
+    )
+}
+
+fn refusal(node: Node) -> String {
+    let (code, log) = node.wait();
+    assert_eq!(code, Some(1), "{log:#?}");
+    log.join("\n")
+}
+
+#[test]
+fn the_printed_command_copies_the_data_and_keeps_the_name_and_the_address() {
+    let folder = tempfile::tempdir().unwrap();
+    let (old, peer) = (folder.path().join("my data"), peer_url());
+    let etcd = Etcd::start_on(&old, &peer, &[]);
+    says(
+        "etcdctl",
+        &["--endpoints", &etcd.endpoint, "put", "k", "kept"],
+    );
+    etcd.node.terminate();
+
+    let cluster = format!("m1={peer}");
+    let text = refusal(start(&old, &peer, &cluster));
+    assert!(text.contains("If etcd has crashed"), "{text}");
+    let command = text.split('`').nth(1).unwrap();
+    let command = command.replacen("holdfast", "\"$0\"", 1);
+    let restored = Command::new("sh")
+        .args(["-c", &command])
+        .arg(testkit::holdfast())
+        .current_dir(folder.path())
+        .output()
+        .unwrap();
+    assert!(restored.status.success(), "{command}: {restored:?}");
+
+    let mut node = start(&folder.path().join("NEW"), &peer, &cluster);
+    node.wait_for_log("ready to serve client requests");
+    let ask = |words: [&str; 2]| {
+        says(
+            "etcdctl",
+            &[["--endpoints", &node.endpoint], words].concat(),
+        )
+    };
+    assert_eq!(ask(["get", "k"]), "k\nkept\n");
+    let members = ask(["member", "list"]);
+    assert!(members.contains(&format!("m1, {peer},")), "{members}");
+}
+
+#[test]
+fn members_of_a_cluster_are_told_to_restore_one_file_as_one_cluster() {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::create_dir_all(folder.path().join("member/snap")).unwrap();
+    let peer = peer_url();
+    let cluster = format!("m1={peer},m2={}", peer_url());
+    let text = refusal(start(folder.path(), &peer, &cluster));
+    for part in [
+        "restore FILE ",
+        &format!("--name m1 --initial-cluster {cluster} "),
+    ] {
+        assert!(text.contains(part), "{text}");
+    }
+}
