@@ -2,7 +2,7 @@
 # Provides the RocksDB library and links `.rocksdb` to its folder, where cargo looks for it.
 #
 # The RocksDB project publishes every release for the JVM on Maven Central. The shared library in that file has the
-# whole C interface, so Holdfast can use it, too. The download takes seconds; compiling takes 15 to 50 minutes on two
+# whole C interface, so Holdfast can use it, too. The download takes seconds; compiling takes about six minutes on two
 # cores. If no published library fits, store/rocksdb-compile.sh compiles the sources.
 #
 # usage: store/rocksdb.sh

@@ -2,9 +2,7 @@
 //! tests-built` installs etcd and etcdctl, and builds Holdfast. Counts and outcomes, never times.
 #![allow(clippy::unwrap_used, reason = "a test ends where it fails")]
 
-use std::net::TcpListener;
-use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -14,13 +12,14 @@ use rcgen::{
 };
 use serde_json::Value;
 use tempfile::TempDir;
+use testkit::{Node, free_port};
 
 const BENCH: &str = env!("CARGO_BIN_EXE_holdfast-bench");
 const PREFIX: &str = "/holdfast-bench/";
 
 /// A server that ends with its test.
 struct Server {
-    child: Child,
+    node: Node,
     url: String,
     folder: TempDir,
 }
@@ -37,46 +36,20 @@ impl Server {
         flags: &[String],
         environment: &[(&str, String)],
     ) -> Server {
-        // All are held until all are known.
-        let sockets = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-        let [client, peer] = sockets.map(|socket| socket.local_addr().unwrap());
-        let (url, peer) = (format!("{scheme}://{client}"), format!("http://{peer}"));
+        let [url, peer] =
+            [scheme, "http"].map(|scheme| format!("{scheme}://127.0.0.1:{}", free_port()));
         let binary = match program {
-            // `cargo test --workspace` puts it beside this one.
-            "holdfast" => Path::new(BENCH).with_file_name("holdfast"),
-            program => program.into(),
+            "holdfast" => testkit::holdfast(),
+            program => testkit::tool(program),
         };
         let folder = tempfile::tempdir().unwrap();
-        let mut command = Command::new(&binary);
-        command
-            .arg("--data-dir")
-            .arg(folder.path().join("data"))
-            .arg(format!("--listen-client-urls={url}"))
-            .arg(format!("--advertise-client-urls={url}"))
-            .arg(format!("--listen-peer-urls={peer}"))
-            .arg(format!("--initial-advertise-peer-urls={peer}"))
-            .arg(format!("--initial-cluster=default={peer}"))
-            .arg("--log-level=error")
-            .args(flags)
-            .stdout(Stdio::null())
-            .stderr(Stdio::null());
-        let child = command.spawn();
-        let child = child.unwrap_or_else(|error| panic!("starting {}: {error}", binary.display()));
-        let server = Server { child, url, folder };
-        let patience = Instant::now() + Duration::from_secs(60);
-        loop {
-            let mut command = server.command("get", &["--dry-run"]);
-            let output = command.envs(environment.iter().cloned()).output().unwrap();
-            if output.status.success() {
-                return server;
-            }
-            assert!(
-                Instant::now() < patience,
-                "{program}: {}",
-                text(&output.stderr)
-            );
-            sleep(Duration::from_millis(100));
-        }
+        let mut node = Node::single(&binary, &folder.path().join("data"), [&url, &peer], flags);
+        let mut probe = Command::new(BENCH);
+        probe
+            .args(["get", "--dry-run", "--patience=0", "--endpoints", &url])
+            .envs(environment.iter().cloned());
+        node.wait_until(|| probe.output().unwrap().status.success());
+        Server { node, url, folder }
     }
 
     /// The machine may be busy with other tests, so slow reads end no run.
@@ -104,7 +77,7 @@ impl Server {
     }
 
     fn etcdctl(&self, words: &[&str]) -> String {
-        let mut command = Command::new("etcdctl");
+        let mut command = Command::new(testkit::tool("etcdctl"));
         let command = command.arg("--endpoints").arg(&self.url).args(words);
         let output = command.output().unwrap();
         assert!(
@@ -118,13 +91,6 @@ impl Server {
     /// All keys where the measures put theirs.
     fn keys(&self) -> String {
         self.etcdctl(&["get", "--prefix", PREFIX, "--keys-only"])
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        self.child.kill().unwrap();
-        self.child.wait().unwrap();
     }
 }
 
@@ -305,7 +271,7 @@ fn an_earlier_result_is_shown_beside_the_new_one() {
 
 #[test]
 fn a_member_that_dies_meanwhile_is_named_also_to_programs() {
-    let mut server = Server::start("holdfast");
+    let server = Server::start("holdfast");
     let file = server.folder.path().join("result.json");
     let mut command = server.command("put", &["--seconds=600", "--json"]);
     let child = command.arg(&file).stderr(Stdio::piped()).spawn().unwrap();
@@ -314,7 +280,7 @@ fn a_member_that_dies_meanwhile_is_named_also_to_programs() {
         assert!(Instant::now() < patience, "no key was written");
         sleep(Duration::from_millis(50));
     }
-    server.child.kill().unwrap();
+    server.node.signal(testkit::Signal::KILL);
     let output = child.wait_with_output().unwrap();
     assert_eq!(output.status.code(), Some(1));
     let (said, name) = (

@@ -347,7 +347,7 @@ mod tests {
     #[test]
     fn joined_pieces_have_the_crc_of_the_whole() {
         eprintln!("seed 31");
-        let mut random = StdRng::seed_from_u64(31);
+        let mut random = StdRng::seed_from_u64(testkit::seed());
         for _ in 0..200 {
             let mut whole = PREFIX.to_vec();
             let pieces: Vec<Piece> = (0..random.random_range(0..20))
@@ -419,7 +419,7 @@ mod tests {
     #[test]
     fn the_hash_is_the_same_with_little_memory() {
         eprintln!("seed 32");
-        let mut random = StdRng::seed_from_u64(32);
+        let mut random = StdRng::seed_from_u64(testkit::seed());
         let mut passes = 0;
         for round in 0..60 {
             let (engine, newest) = engine_of(&mut random, round % 2 == 0);
@@ -450,7 +450,7 @@ mod tests {
     #[test]
     fn a_window_never_holds_more_than_it_has_room_for() {
         eprintln!("seed 33");
-        let mut random = StdRng::seed_from_u64(33);
+        let mut random = StdRng::seed_from_u64(testkit::seed());
         let mut places: Vec<Place> = (0..1000)
             .map(|place| (place / 3, u32::try_from(place % 3).unwrap()))
             .collect();

@@ -432,7 +432,7 @@ mod tests {
     #[test]
     fn a_record_has_the_same_bytes_as_its_protobuf_message() {
         eprintln!("seed 11");
-        let mut random = StdRng::seed_from_u64(11);
+        let mut random = StdRng::seed_from_u64(testkit::seed());
         for _ in 0..2000 {
             let message = random_message(&mut random);
             let record = Record::new(&fields(&message));
@@ -447,7 +447,7 @@ mod tests {
     #[test]
     fn a_stripped_tip_keeps_all_but_the_value_and_is_never_taken_for_a_record() {
         eprintln!("seed 12");
-        let mut random = StdRng::seed_from_u64(12);
+        let mut random = StdRng::seed_from_u64(testkit::seed());
         for _ in 0..2000 {
             let message = random_message(&mut random);
             let tip = Tip::from(Record::new(&fields(&message)));

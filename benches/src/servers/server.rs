@@ -1,7 +1,7 @@
 //! Starts and ends the servers that are compared: same flags, loopback only, fresh data, no child left behind.
 
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -20,9 +20,6 @@ use crate::{load, wire};
 pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 /// Time between two checks whether a server answers yet. The checks cost the machine well under 1 %.
 const POLL: Duration = Duration::from_millis(2);
-/// Below the ports that Linux gives to outgoing connections by default, so that no connection takes the port of a
-/// server that is down.
-const PORTS: std::ops::Range<u16> = 12_000..32_000;
 
 /// What can be measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -242,19 +239,13 @@ impl Server {
     }
 }
 
-/// Free ports, all held until all are known. The search begins at a port that depends on the process id, so that two
-/// processes side by side seldom want the same ports.
+/// Addresses on this machine that stay free for the caller, also while its server is down.
 pub(crate) fn free_addresses<const COUNT: usize>() -> Result<[SocketAddr; COUNT]> {
-    let span = u32::from(PORTS.end - PORTS.start);
-    let begin = std::process::id().wrapping_mul(97) % span;
-    let ports = (0..span).map(|step| u32::from(PORTS.start) + (begin + step) % span);
-    let ports = ports.filter_map(|port| u16::try_from(port).ok());
-    let free = ports.filter_map(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok());
-    let free: Vec<_> = free.take(COUNT).collect();
-    let addresses = free.iter().map(TcpListener::local_addr);
-    let addresses = addresses.collect::<std::io::Result<Vec<_>>>()?;
-    let addresses: Option<[SocketAddr; COUNT]> = addresses.try_into().ok();
-    addresses.with_context(|| format!("no {COUNT} free ports in {PORTS:?}"))
+    let mut port = testkit::free_ports(u16::try_from(COUNT)?)? - 1;
+    Ok([(); COUNT].map(|()| {
+        port += 1;
+        (Ipv4Addr::LOCALHOST, port).into()
+    }))
 }
 
 fn spawn(

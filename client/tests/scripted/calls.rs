@@ -12,15 +12,13 @@ use proto::etcd::etcdserverpb::{
     DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
     ResponseOp, TxnResponse,
 };
-use tokio::net::TcpListener;
 use tonic::Status;
 
 use super::fake::{Asked, Server, header, kv, soon};
 
 /// An address where nobody listens.
-async fn nobody() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    listener.local_addr().unwrap().to_string()
+fn nobody() -> String {
+    format!("127.0.0.1:{}", testkit::free_port())
 }
 
 /// Two members, and a client that asks the first one first.
@@ -64,7 +62,7 @@ async fn a_wrong_address_and_a_member_that_is_away_are_different_errors() {
         Err(Error::Settings { .. })
     ));
 
-    let address = nobody().await;
+    let address = nobody();
     let away = Client::connect(&address).await.unwrap_err();
     assert_eq!(away.outcome(), Outcome::NotDone);
     let text = away.to_string();
@@ -375,7 +373,7 @@ async fn a_read_finds_the_only_member_that_answers() {
 #[tokio::test]
 async fn members_that_are_away_do_not_matter_to_writes() {
     let mut server = Server::start().await;
-    let endpoints = [nobody().await, server.address.clone(), nobody().await];
+    let endpoints = [nobody(), server.address.clone(), nobody()];
     let client = Client::connect(endpoints).await.unwrap();
     for _ in 0..5 {
         let (revision, ()) = tokio::join!(client.put("a", "1"), async {

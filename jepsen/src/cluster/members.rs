@@ -1,7 +1,6 @@
 //! The cluster itself: all members with their network and disks, made, started and looked after.
 
 use std::collections::BTreeMap;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -234,12 +233,10 @@ fn urls(network: Option<&Network>, node: usize) -> anyhow::Result<(String, Strin
             format!("http://{address}:2380"),
         ));
     }
-    // Both ports are held at the same time, so that they differ.
-    let first = TcpListener::bind(("127.0.0.1", 0))?;
-    let second = TcpListener::bind(("127.0.0.1", 0))?;
+    let first = testkit::free_ports(2)?;
     Ok((
-        format!("http://{}", first.local_addr()?),
-        format!("http://{}", second.local_addr()?),
+        format!("http://127.0.0.1:{first}"),
+        format!("http://127.0.0.1:{}", first + 1),
     ))
 }
 

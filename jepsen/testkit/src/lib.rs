@@ -1,40 +1,21 @@
-//! The seeds of tests that choose at random.
-//!
-//! `make test` always takes the same seeds, so a red test means that the change under test is at fault. `make explore`
-//! sets `EXPLORE`, and then each run takes others. `SEED` repeats one run.
+//! What the tests of all packages share: seeds, ports, the places of programs, and servers that end with their test.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::hash::{BuildHasher, RandomState};
-use std::ops::Range;
+mod node;
+mod ports;
+mod programs;
+mod seeds;
 
-/// The seed of each test in `make test`.
-const FIXED: u64 = 15;
+use std::io::Write as _;
 
-/// A number from the environment: how a run is repeated or made longer.
-#[must_use]
-pub fn from_env(name: &str) -> Option<u64> {
-    std::env::var(name).ok()?.parse().ok()
-}
+pub use node::{Node, Signal};
+pub use ports::{free_port, free_ports};
+pub use programs::{built, holdfast, tool, tools};
+pub use seeds::{each_seed, from_env, seed, seeds};
 
-/// The seed of a test: `SEED`, else `FIRST_SEED`, else the same each time or, with `EXPLORE`, another each time.
-///
-/// It is printed, so that a failed run can be repeated.
-#[must_use]
-pub fn seed() -> u64 {
-    let seed = from_env("SEED")
-        .or_else(|| from_env("FIRST_SEED"))
-        .unwrap_or_else(|| match std::env::var_os("EXPLORE") {
-            // Short enough to type.
-            Some(_) => RandomState::new().hash_one(()) >> 32,
-            None => FIXED,
-        });
-    eprintln!("SEED={seed}");
-    seed
-}
-
-/// The seeds of so many runs; with `SEED`, only that one.
-#[must_use]
-pub fn seeds(runs: u64) -> Range<u64> {
-    let first = seed();
-    let runs = if from_env("SEED").is_some() { 1 } else { runs };
-    first..first + runs
+/// Says that a test cannot do its work on this machine. In CI, nobody would read that, so there the test fails.
+pub fn skip(reason: &str) {
+    assert!(std::env::var_os("CI").is_none(), "{reason}");
+    // The test runner hides what `eprintln` prints in a test that passes.
+    let _ = writeln!(std::io::stderr(), "SKIPPED: {reason}");
 }

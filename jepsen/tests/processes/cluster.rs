@@ -3,26 +3,13 @@
 //! `make etcd` builds etcd; `ETCD` names another one. Run the tests with
 //! `cargo test --workspace --test processes cluster -- --ignored`: they take some minutes, and most need root.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use jepsen::cluster::{Conditions, Verdict, check_again, run};
 
-fn etcd() -> anyhow::Result<PathBuf> {
-    if let Some(path) = std::env::var_os("ETCD") {
-        return Ok(PathBuf::from(path));
-    }
-    let cache = match std::env::var_os("HOLDFAST_CACHE") {
-        Some(cache) => PathBuf::from(cache),
-        None => PathBuf::from(std::env::var_os("HOME").context("no HOME")?).join(".cache/holdfast"),
-    };
-    let path = cache.join("tools/bin/etcd");
-    ensure!(path.exists(), "no etcd: run `make etcd`, or set ETCD");
-    Ok(path)
-}
-
 fn make(folder: &Path, seconds: u64, faults: &[&str]) -> anyhow::Result<Verdict> {
-    let mut conditions = Conditions::new(&etcd()?, testkit::seed())?;
+    let mut conditions = Conditions::new(&testkit::tool("etcd"), testkit::seed())?;
     conditions.seconds = seconds;
     conditions.faults = faults.iter().map(|&name| name.to_owned()).collect();
     eprintln!("SEED={} {}", conditions.seed, conditions.title());
@@ -73,7 +60,7 @@ fn the_check_catches_a_cluster_whose_disks_do_not_sync() -> anyhow::Result<()> {
 #[ignore = "12 seconds and a real etcd: cargo test --workspace --test processes cluster -- --ignored --test-threads 1 --nocapture"]
 fn a_cluster_without_its_own_network_allows_kills_but_no_partitions() -> anyhow::Result<()> {
     let folder = tempfile::tempdir()?;
-    let mut conditions = Conditions::new(&etcd()?, testkit::seed())?;
+    let mut conditions = Conditions::new(&testkit::tool("etcd"), testkit::seed())?;
     conditions.seconds = 12;
     conditions.has_network = false;
     conditions.workload = "register".to_owned();

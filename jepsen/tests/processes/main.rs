@@ -7,25 +7,12 @@ mod kill_loop;
 mod power_cut;
 mod read_only;
 
-use std::path::{Path, PathBuf};
-
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use jepsen::cluster::{Conditions, Measures, run};
 
 /// A single member with so much load that a write is always under way when a fault strikes.
-///
-/// The binary is `HOLDFAST_BIN`, or the one that cargo built next to this test.
 fn one_member(faults: &[&str], seed: u64) -> anyhow::Result<Conditions> {
-    let binary = match std::env::var_os("HOLDFAST_BIN") {
-        Some(path) => PathBuf::from(path),
-        // target/<profile>/deps/<test> and target/<profile>/holdfast
-        None => {
-            let test = std::env::current_exe()?;
-            let profile = test.parent().and_then(Path::parent);
-            profile.context("no target folder")?.join("holdfast")
-        }
-    };
-    let mut conditions = Conditions::new(&binary, seed)?;
+    let mut conditions = Conditions::new(&testkit::holdfast(), seed)?;
     conditions.nodes = 1;
     conditions.has_network = false;
     conditions.faults = faults.iter().map(|&name| name.to_owned()).collect();
@@ -37,15 +24,10 @@ fn one_member(faults: &[&str], seed: u64) -> anyhow::Result<Conditions> {
     Ok(conditions)
 }
 
-/// Whether a test is left out because its faults cannot happen on this machine. In CI that is an error: nobody would
-/// notice it there.
-fn is_skipped(conditions: &Conditions) -> anyhow::Result<bool> {
-    let Some(reason) = conditions.impossible() else {
-        return Ok(false);
-    };
-    ensure!(std::env::var_os("CI").is_none(), "{reason}");
-    eprintln!("SKIPPED: {reason}");
-    Ok(true)
+/// Whether a test is left out because its faults cannot happen on this machine.
+fn is_skipped(conditions: &Conditions) -> bool {
+    let reason = conditions.impossible();
+    reason.inspect(|reason| testkit::skip(reason)).is_some()
 }
 
 /// Makes a run that must pass. Returns its figures, and what the member logged.

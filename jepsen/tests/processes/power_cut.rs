@@ -24,7 +24,7 @@ const ROUNDS: u32 = 6;
 fn no_acknowledged_write_is_lost_by_a_power_cut() -> anyhow::Result<()> {
     for seed in seeds(from_env("RUNS").unwrap_or(1)) {
         let mut conditions = one_member(&ROUND, seed)?;
-        if is_skipped(&conditions)? {
+        if is_skipped(&conditions) {
             return Ok(());
         }
         conditions.rounds = ROUNDS;
@@ -55,7 +55,7 @@ fn no_acknowledged_write_is_lost_by_a_power_cut() -> anyhow::Result<()> {
 #[test]
 fn the_check_catches_a_disk_that_does_not_sync() -> anyhow::Result<()> {
     let mut conditions = one_member(&["power-lie"], seed())?;
-    if is_skipped(&conditions)? {
+    if is_skipped(&conditions) {
         return Ok(());
     }
     conditions.seconds = 5;

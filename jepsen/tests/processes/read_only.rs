@@ -11,7 +11,7 @@ use super::{is_skipped, one_member, pass};
 #[test]
 fn a_node_on_a_read_only_mount_reports_it_and_loses_no_data() -> anyhow::Result<()> {
     let mut conditions = one_member(&["disk-read-only"], seed())?;
-    if is_skipped(&conditions)? {
+    if is_skipped(&conditions) {
         return Ok(());
     }
     conditions.seconds = 4;

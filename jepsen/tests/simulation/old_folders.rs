@@ -24,7 +24,8 @@ struct Ends {
 
 /// Plays each case with so many seeds. If losses are not expected, the first one ends it.
 fn play(cases: &[Case], seeds: u64, may_lose: bool) -> BTreeMap<usize, Ends> {
-    let first = from_env("FIRST_SEED").unwrap_or(1);
+    // Not every seed shows a loss, so that test keeps the seeds that do.
+    let first = if may_lose { 1 } else { testkit::seed() };
     let next = AtomicU64::new(0);
     let ends = Mutex::new(BTreeMap::<usize, Ends>::new());
     let is_over = AtomicBool::new(false);
@@ -100,7 +101,7 @@ fn a_replaced_folder_loses_writes_if_no_running_member_can_notice_it() {
 #[test]
 fn a_returning_leader_does_not_join_members_that_lost_its_writes() {
     for case in Case::all().filter(Case::may_lose) {
-        for seed in 1..=3 {
+        for seed in testkit::each_seed(3) {
             let is_told = from_env("TELL").is_some();
             let end = run_to_the_return(Plan { seed, is_told }, case);
             end.unwrap_or_else(|violation| panic!("{case}, seed {seed}: {violation}"));

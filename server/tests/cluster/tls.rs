@@ -1,7 +1,7 @@
 //! Members that reach each other with TLS: who is let in, who is not, and what becomes of a member that was refused.
 
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 use proto::etcd::etcdserverpb::cluster_client::ClusterClient;
@@ -255,16 +255,6 @@ async fn a_running_cluster_changes_to_tls_member_by_member() {
     cluster.agree().await;
 }
 
-/// A process that is killed at the end.
-struct Started(Child);
-
-impl Drop for Started {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 #[test]
 fn three_members_over_mtls_take_the_command_lines_of_etcd() {
     let holdfast = PathBuf::from(env!("CARGO_BIN_EXE_holdfast-tested"));
@@ -285,25 +275,23 @@ fn serve_over_mtls(program: &Path) {
     let start = |place: usize| {
         let (name, [client, peer]) = (NAMES[place], &urls[place]);
         let file = |kind: &str| authority.file(&format!("{name}.{kind}"));
-        let child = Command::new(program)
-            .args(["--name", name])
-            .args(["--data-dir", &authority.file(name)])
-            .args(["--listen-client-urls", client])
-            .args(["--advertise-client-urls", client])
-            .args(["--listen-peer-urls", peer])
-            .args(["--initial-advertise-peer-urls", peer])
-            .args(["--initial-cluster", &members.join(",")])
-            .args(["--cert-file", &file("crt"), "--key-file", &file("key")])
-            .args(["--trusted-ca-file", &authority.file("ca.crt")])
-            .arg("--client-cert-auth=true")
-            .args(["--peer-cert-file", &file("crt")])
-            .args(["--peer-key-file", &file("key")])
-            .args(["--peer-trusted-ca-file", &authority.file("ca.crt")])
-            .arg("--peer-client-cert-auth=true")
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn();
-        Started(child.unwrap())
+        let flags = ["", "peer-"].map(|side| {
+            [
+                format!("--{side}cert-file={}", file("crt")),
+                format!("--{side}key-file={}", file("key")),
+                format!("--{side}trusted-ca-file={}", authority.file("ca.crt")),
+                format!("--{side}client-cert-auth=true"),
+            ]
+        });
+        let (data_dir, cluster) = (PathBuf::from(authority.file(name)), members.join(","));
+        Node::member(
+            program,
+            &data_dir,
+            name,
+            [client, peer],
+            &cluster,
+            &flags.concat(),
+        )
     };
     for name in NAMES {
         authority.issue(name, &["127.0.0.1", "localhost"]);

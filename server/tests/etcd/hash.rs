@@ -1,8 +1,7 @@
 //! `HashKV` returns etcd's hashes: the same random commands go to the real etcd and to the real binary.
 
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Command;
 
 use client::Client;
 use proto::etcd::etcdserverpb::request_op::Request;
@@ -13,65 +12,17 @@ use proto::etcd::etcdserverpb::{
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
+use crate::node::real::{Etcd, peer_url};
 use crate::node::{self, Node};
 
 /// Random commands of the comparison.
 const STEPS: usize = 1_500;
 
-/// A real etcd on a folder of its own; killed when dropped.
-struct Etcd {
-    endpoint: String,
-    child: Child,
-}
-
-impl Etcd {
-    async fn start(data_dir: &Path) -> (Self, Client) {
-        let endpoint = format!("127.0.0.1:{}", node::free_port());
-        let (url, peer) = (
-            format!("http://{endpoint}"),
-            format!("http://127.0.0.1:{}", node::free_port()),
-        );
-        let child = Command::new(node::etcdctl().with_file_name("etcd"))
-            .arg("--data-dir")
-            .arg(data_dir)
-            .args([
-                "--listen-client-urls",
-                &url,
-                "--advertise-client-urls",
-                &url,
-            ])
-            .args([
-                "--listen-peer-urls",
-                &peer,
-                "--initial-advertise-peer-urls",
-                &peer,
-            ])
-            .args(["--initial-cluster", &format!("default={peer}")])
-            .args(["--unsafe-no-fsync", "--log-level", "fatal"])
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
-        let etcd = Self { endpoint, child };
-        let deadline = Instant::now() + Duration::from_secs(30);
-        loop {
-            if let Ok(client) = client::raw::connect(etcd.endpoint.clone()).await
-                && client.get("any").await.is_ok()
-            {
-                return (etcd, client);
-            }
-            assert!(Instant::now() < deadline, "etcd does not serve");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    }
-}
-
-impl Drop for Etcd {
-    fn drop(&mut self) {
-        // etcd may have ended already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
+/// Starts the real etcd, and connects to it.
+async fn etcd_on(data_dir: &Path) -> (Etcd, Client) {
+    let etcd = Etcd::start_on(data_dir, &peer_url(), &["--unsafe-no-fsync"]);
+    let client = client::raw::connect(etcd.endpoint.clone()).await.unwrap();
+    (etcd, client)
 }
 
 /// What both servers must agree on.
@@ -223,7 +174,7 @@ async fn hash_kv_is_the_same_as_in_etcd_after_random_commands() {
     let folder = tempfile::tempdir().unwrap();
     let node = Node::start(&folder.path().join("holdfast"));
     let ours = client::raw::connect(node.endpoint.clone()).await.unwrap();
-    let (etcd, theirs) = Etcd::start(&folder.path().join("etcd")).await;
+    let (etcd, theirs) = etcd_on(&folder.path().join("etcd")).await;
 
     // Each compaction of etcd stores a hash of its revision, computed as of the compaction before. etcd answers with it
     // until a restart, even when the revision is compacted. So these revisions are compared after a restart.
@@ -252,7 +203,7 @@ async fn hash_kv_is_the_same_as_in_etcd_after_random_commands() {
     assert!(hashes > STEPS / 10, "{hashes} hashes were compared");
 
     drop(etcd);
-    let (_etcd, theirs) = Etcd::start(&folder.path().join("etcd")).await;
+    let (_etcd, theirs) = etcd_on(&folder.path().join("etcd")).await;
     for revision in compacted.max(1) - 1..=current + 1 {
         let step = Step::Hash(revision);
         let (our, their) = (take(&ours, &step).await, take(&theirs, &step).await);
@@ -268,7 +219,7 @@ async fn a_store_without_live_keys_hashes_as_etcds_does() {
     let folder = tempfile::tempdir().unwrap();
     let node = Node::start(&folder.path().join("holdfast"));
     let ours = client::raw::connect(node.endpoint.clone()).await.unwrap();
-    let (_etcd, theirs) = Etcd::start(&folder.path().join("etcd")).await;
+    let (_etcd, theirs) = etcd_on(&folder.path().join("etcd")).await;
     let put = |number| {
         Step::Put(PutRequest {
             key: key(number),

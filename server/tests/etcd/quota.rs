@@ -27,7 +27,7 @@ async fn start(quota: i64) -> (tempfile::TempDir, Node, Client) {
 
 /// A put of bytes that do not compress.
 fn put(key: &str, bytes: usize) -> PutRequest {
-    let value: Vec<u8> = (0..bytes).map(|_| rand::random()).collect();
+    let value = crate::node::noise(bytes);
     PutRequest {
         key: key.to_owned().into(),
         value: value.into(),

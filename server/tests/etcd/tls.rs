@@ -2,7 +2,7 @@
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -18,9 +18,6 @@ use tokio::net::TcpStream;
 
 use crate::node::certificates::Authority;
 use crate::node::{self, Node, http as plain, real};
-
-/// How long a test waits for something that must happen.
-const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A node whose clients need a certificate.
 struct Secure {
@@ -323,45 +320,14 @@ fn a_certificate_that_expires_within_30_days_is_logged() {
     assert!(line.contains(&authority.file("server.crt")), "{line}");
 }
 
-/// A process that is killed at the end.
-struct Started(Child);
-
-impl Drop for Started {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 /// Starts etcd or Holdfast with the same flags, and waits until it serves.
-fn launch(program: &Path, data_dir: &Path, endpoint: &str, flags: &[String]) -> Started {
+fn launch(program: &Path, data_dir: &Path, endpoint: &str, flags: &[String]) -> Node {
     let metrics = format!("127.0.0.1:{}", node::free_port());
-    let peer = real::peer_url();
-    let child = Command::new(program)
-        .arg("--data-dir")
-        .arg(data_dir)
-        .arg(format!("--listen-client-urls=https://{endpoint}"))
-        .arg(format!("--advertise-client-urls=https://{endpoint}"))
-        .arg(format!("--listen-metrics-urls=http://{metrics}"))
-        .arg(format!("--listen-peer-urls={peer}"))
-        .arg(format!("--initial-advertise-peer-urls={peer}"))
-        .arg(format!("--initial-cluster=default={peer}"))
-        .args(flags)
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .spawn();
-    let mut started = Started(child.unwrap());
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        let is_up = std::net::TcpStream::connect(&metrics).is_ok();
-        if is_up && plain::get(&metrics, "/health").status == 200 {
-            return started;
-        }
-        let has_ended = started.0.try_wait().unwrap().is_some();
-        let is_late = Instant::now() > deadline;
-        assert!(!has_ended && !is_late, "{} {flags:?}", program.display());
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    let flags = [&[format!("--listen-metrics-urls=http://{metrics}")], flags].concat();
+    let urls = [&*format!("https://{endpoint}"), &real::peer_url()];
+    let mut node = Node::single(program, data_dir, urls, &flags);
+    node.wait_until(|| real::is_healthy(&metrics));
+    node
 }
 
 #[tokio::test]

@@ -24,7 +24,7 @@ async fn connect(node: &Node) -> Client {
 }
 
 fn put(key: &str, bytes: usize) -> PutRequest {
-    let value: Vec<u8> = (0..bytes).map(|_| rand::random()).collect();
+    let value = crate::node::noise(bytes);
     PutRequest {
         key: key.to_owned().into(),
         value: value.into(),

@@ -59,9 +59,9 @@ impl Disk {
         match mounted {
             Ok(()) => Some(disk),
             Err(reason) => {
-                // Nobody would notice it there.
-                assert!(std::env::var_os("CI").is_none(), "{reason}");
-                eprintln!("SKIPPED: a full disk needs a loop mount of ext4 and root: {reason}");
+                testkit::skip(&format!(
+                    "a full disk needs a loop mount of ext4 and root: {reason}"
+                ));
                 None
             }
         }

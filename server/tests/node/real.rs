@@ -1,55 +1,17 @@
 //! The real etcd and its tools, from where `make etcd` puts them, to compare with.
 
-use std::io::Read;
 use std::net::TcpStream;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::path::Path;
+use std::process::Command;
 
-use super::{free_port, http};
+pub(crate) use testkit::{built, tool, tools};
 
-/// The etcd to compare with, if the user has chosen one.
-fn chosen() -> Option<PathBuf> {
-    std::env::var_os("ETCD").map(PathBuf::from)
-}
-
-/// The folder that the Makefile puts tools into.
-pub(crate) fn tools() -> PathBuf {
-    let cache = std::env::var("HOLDFAST_CACHE")
-        .unwrap_or_else(|_| format!("{}/.cache/holdfast", std::env::var("HOME").unwrap()));
-    PathBuf::from(cache).join("tools")
-}
-
-/// The path of a program of the workspace, which is built beside the tests.
-pub(crate) fn built(name: &str) -> PathBuf {
-    let test = std::env::current_exe().unwrap();
-    let path = test.ancestors().nth(2).unwrap().join(name);
-    assert!(
-        path.exists(),
-        "{} is missing: run `make tests-built` once",
-        path.display()
-    );
-    path
-}
-
-/// The path of `etcd`, `etcdctl` or `etcdutl`, or of another program that the Makefile installs.
-pub(crate) fn tool(name: &str) -> PathBuf {
-    if let ("etcd", Some(path)) = (name, chosen()) {
-        return path;
-    }
-    let path = tools().join("bin").join(name);
-    assert!(
-        path.exists(),
-        "{} is missing: run `make tools` once",
-        path.display()
-    );
-    path
-}
+use super::{Node, free_port, http};
 
 /// Fails if etcd does not have the version to compare with, so that nobody compares with another one by mistake. An
 /// etcd that the user has chosen may have any version.
 pub(crate) fn check_version() {
-    if chosen().is_none() {
+    if std::env::var_os("ETCD").is_none() {
         let version = says("etcd", &["--version"]);
         let path = tool("etcd");
         assert!(
@@ -76,7 +38,7 @@ pub(crate) fn peer_url() -> String {
 /// A started `etcd`; killed when dropped.
 pub(crate) struct Etcd {
     pub(crate) endpoint: String,
-    child: Child,
+    pub(crate) node: Node,
     /// Removed with the server.
     folder: Option<tempfile::TempDir>,
 }
@@ -98,52 +60,19 @@ impl Etcd {
     /// The same on a folder of the caller's, known to peers by `peer`.
     pub(crate) fn start_on(data_dir: &Path, peer: &str, flags: &[&str]) -> Self {
         let endpoint = format!("127.0.0.1:{}", free_port());
-        let url = format!("http://{endpoint}");
-        let mut child = Command::new(tool("etcd"))
-            .args([
-                "--listen-client-urls",
-                &url,
-                "--advertise-client-urls",
-                &url,
-            ])
-            .args(["--listen-peer-urls", peer])
-            .args(["--initial-advertise-peer-urls", peer])
-            .args(["--initial-cluster", &format!("default={peer}")])
-            .args(["--log-level", "error", "--data-dir"])
-            .arg(data_dir)
-            .args(flags)
-            .stdout(Stdio::null())
-            .stderr(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let deadline = Instant::now() + super::PATIENCE;
-        loop {
-            let is_up = TcpStream::connect(&endpoint).is_ok()
-                && http::get(&endpoint, "/health").status == 200;
-            if is_up {
-                break;
-            }
-            let has_ended = child.try_wait().unwrap().is_some();
-            if has_ended || Instant::now() > deadline {
-                let _ = child.kill();
-                let mut log = String::new();
-                let _ = child.stderr.take().unwrap().read_to_string(&mut log);
-                panic!("etcd does not serve:\n{log}");
-            }
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        let flags = [&["--log-level", "error"], flags].concat();
+        let urls = [&format!("http://{endpoint}"), peer];
+        let mut node = Node::single(&tool("etcd"), data_dir, urls, &flags);
+        node.wait_until(|| is_healthy(&endpoint));
         Self {
             endpoint,
-            child,
+            node,
             folder: None,
         }
     }
 }
 
-impl Drop for Etcd {
-    fn drop(&mut self) {
-        // etcd may have ended already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
+/// Whether a server answers at this address without TLS, and says that it is well.
+pub(crate) fn is_healthy(address: &str) -> bool {
+    TcpStream::connect(address).is_ok() && http::get(address, "/health").status == 200
 }

@@ -137,7 +137,7 @@ mod tests {
     #[test]
     fn merged_ranges_cover_what_the_single_permissions_allow_together() {
         eprintln!("seed 31");
-        let mut random = StdRng::seed_from_u64(31);
+        let mut random = StdRng::seed_from_u64(testkit::seed());
         let all = all_keys();
         let mut covered = 0;
         for _ in 0..3000 {

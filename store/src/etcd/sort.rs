@@ -257,7 +257,7 @@ mod tests {
     #[test]
     fn versions_are_sorted_whether_or_not_they_fit_in_memory() {
         eprintln!("seed 71");
-        let mut random = StdRng::seed_from_u64(71);
+        let mut random = StdRng::seed_from_u64(testkit::seed());
         let mut versions: Vec<(i64, u32, bool, Vec<u8>)> = (0..3000_i64)
             .map(|place| {
                 let len = random.random_range(0..if place % 500 == 0 { 20_000 } else { 50 });

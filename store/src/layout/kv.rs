@@ -233,7 +233,7 @@ mod tests {
     #[test]
     fn kv_keys_round_trip() {
         eprintln!("seed 21");
-        let mut random = StdRng::seed_from_u64(21);
+        let mut random = StdRng::seed_from_u64(testkit::seed());
         for _ in 0..5000 {
             let (key, revision) = (random_key(&mut random), random_kv_revision(&mut random));
             let superseded = random_superseded(&mut random);
@@ -252,7 +252,7 @@ mod tests {
     #[test]
     fn kv_keys_are_sorted_by_key_then_newest_first_then_superseded_last() {
         eprintln!("seed 22");
-        let mut random = StdRng::seed_from_u64(22);
+        let mut random = StdRng::seed_from_u64(testkit::seed());
         for _ in 0..5000 {
             let (left, right) = (random_key(&mut random), random_key(&mut random));
             let (older, newer) = (random_revision(&mut random), random_revision(&mut random));
@@ -276,7 +276,7 @@ mod tests {
     #[test]
     fn kv_bounds_enclose_exactly_the_versions_of_their_key() {
         eprintln!("seed 23");
-        let mut random = StdRng::seed_from_u64(23);
+        let mut random = StdRng::seed_from_u64(testkit::seed());
         for _ in 0..5000 {
             let (key, other) = (random_key(&mut random), random_key(&mut random));
             let superseded = random_superseded(&mut random);

@@ -50,7 +50,7 @@ mod tests {
     #[test]
     fn log_items_round_trip_in_the_order_of_revision_and_sub_revision() {
         eprintln!("seed 25");
-        let mut random = StdRng::seed_from_u64(25);
+        let mut random = StdRng::seed_from_u64(testkit::seed());
         let mut items = BTreeSet::new();
         for _ in 0..500 {
             items.insert((random_revision(&mut random), random.random_range(0..3_u32)));

@@ -48,7 +48,7 @@ mod tests {
     #[test]
     fn tip_items_round_trip() {
         eprintln!("seed 24");
-        let mut random = StdRng::seed_from_u64(24);
+        let mut random = StdRng::seed_from_u64(testkit::seed());
         for _ in 0..1000 {
             let tags = Tags {
                 create_revision: random_revision(&mut random),

@@ -737,8 +737,7 @@ mod tests {
 
     #[test]
     fn an_index_is_a_sorted_map_whose_old_roots_stay_unchanged() {
-        for seed in 0..40 {
-            eprintln!("seed {seed}");
+        for seed in testkit::each_seed(40) {
             let mut random = StdRng::seed_from_u64(seed);
             let (mut index, mut model) = (Index::default(), Model::new());
             let mut held: Vec<(Index, Model)> = Vec::new();
@@ -795,7 +794,7 @@ mod tests {
 
     #[test]
     fn an_index_from_the_builder_equals_one_made_by_inserts() {
-        let mut random = StdRng::seed_from_u64(7);
+        let mut random = StdRng::seed_from_u64(testkit::seed());
         for len in [0, 1, BUILT, BUILT + 1, 1000, 30_000] {
             let model: Model = (0..len)
                 .map(|n| ((n as u64 * 7).to_be_bytes().to_vec(), n as i64))

@@ -1,16 +1,13 @@
 //! An empty Holdfast and an empty etcd.
 
-use std::fs::File;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::path::Path;
 
 use rustix::fs::statvfs;
 use tempfile::TempDir;
 
 use crate::differential::side::Side;
-use crate::node::real::tool;
-use crate::node::{Node, free_port};
+use crate::node::Node;
+use crate::node::real::{Etcd, peer_url};
 
 /// Free space for four pairs: Holdfast refuses writes long before a disk is full.
 const ROOM: u64 = 8 << 30;
@@ -20,12 +17,6 @@ pub(crate) struct Servers {
     etcd: Etcd,
     holdfast: Node,
     _folder: TempDir,
-}
-
-struct Etcd {
-    endpoint: String,
-    child: Child,
-    log: PathBuf,
 }
 
 impl Servers {
@@ -39,7 +30,16 @@ impl Servers {
         } else {
             tempfile::tempdir().unwrap()
         };
-        let etcd = Etcd::start(folder.path().join("etcd"), flags);
+        let quick = [
+            "--unsafe-no-fsync",
+            "--heartbeat-interval=20",
+            "--election-timeout=200",
+        ];
+        let etcd = Etcd::start_on(
+            &folder.path().join("etcd"),
+            &peer_url(),
+            &[&quick, flags].concat(),
+        );
         let holdfast = Node::start_with(&folder.path().join("holdfast"), flags);
         Self {
             etcd,
@@ -50,70 +50,17 @@ impl Servers {
 
     /// Connections to both: etcd's first.
     pub(crate) async fn connect(&mut self) -> (Side, Side) {
-        let etcd = self.etcd.connect().await;
-        let holdfast = client::raw::connect(self.holdfast.endpoint.clone())
-            .await
-            .unwrap();
-        (etcd, Side::new(holdfast))
+        let connect =
+            async |endpoint: &str| Side::new(client::raw::connect(endpoint).await.unwrap());
+        (
+            connect(&self.etcd.endpoint).await,
+            connect(&self.holdfast.endpoint).await,
+        )
     }
 
     /// What etcd logged: errors only.
-    pub(crate) fn etcd_log(&self) -> String {
-        std::fs::read_to_string(&self.etcd.log).unwrap()
-    }
-}
-
-impl Etcd {
-    fn start(folder: PathBuf, flags: &[&str]) -> Self {
-        let endpoint = format!("127.0.0.1:{}", free_port());
-        let client_url = format!("http://{endpoint}");
-        let peer_url = format!("http://127.0.0.1:{}", free_port());
-        let log = folder.with_extension("log");
-        let child = Command::new(tool("etcd"))
-            .arg("--data-dir")
-            .arg(&folder)
-            .args(["--name", "one", "--unsafe-no-fsync", "--log-level", "error"])
-            .args(["--listen-client-urls", &client_url])
-            .args(["--advertise-client-urls", &client_url])
-            .args(["--listen-peer-urls", &peer_url])
-            .args(["--initial-advertise-peer-urls", &peer_url])
-            .args(["--initial-cluster", &format!("one={peer_url}")])
-            .args(["--heartbeat-interval", "20", "--election-timeout", "200"])
-            .args(flags)
-            .stdout(Stdio::null())
-            .stderr(File::create(&log).unwrap())
-            .spawn()
-            .unwrap();
-        Self {
-            endpoint,
-            child,
-            log,
-        }
-    }
-
-    /// Connects as soon as etcd has elected itself.
-    async fn connect(&mut self) -> Side {
-        let deadline = Instant::now() + Duration::from_secs(30);
-        loop {
-            if let Ok(client) = client::raw::connect(self.endpoint.clone()).await
-                && client.get("ready").await.is_ok()
-            {
-                return Side::new(client);
-            }
-            assert!(
-                Instant::now() < deadline && self.child.try_wait().unwrap().is_none(),
-                "etcd does not serve: {}",
-                std::fs::read_to_string(&self.log).unwrap()
-            );
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    }
-}
-
-impl Drop for Etcd {
-    fn drop(&mut self) {
-        // etcd may have ended already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+    pub(crate) fn etcd_log(&mut self) -> String {
+        let lines = self.etcd.node.logged("");
+        lines.iter().map(|line| format!("{line}\n")).collect()
     }
 }

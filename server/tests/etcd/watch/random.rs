@@ -360,7 +360,8 @@ fn run(seed: u64, tally: &mut Tally) {
 #[test]
 fn every_watcher_gets_exactly_its_events_in_order_whatever_the_interleaving() {
     let mut tally = Tally::default();
-    for seed in 0..80 {
+    let first = testkit::seed();
+    for seed in first..first + 80 {
         let outcome = catch_unwind(AssertUnwindSafe(|| run(seed, &mut tally)));
         if let Err(panic) = outcome {
             eprintln!("seed {seed}");

@@ -595,7 +595,7 @@ fn random(seed: u64) -> History {
 
 #[test]
 fn random_good_histories_pass() {
-    for seed in 0..20 {
+    for seed in testkit::each_seed(20) {
         let history = random(seed);
         let verdict = verdict(&history);
         assert!(
@@ -639,17 +639,30 @@ fn lie(operation: &mut Operation, rng: &mut SimRng) -> bool {
     true
 }
 
+/// A delete that got no answer may take effect at any later time. So a later delete of its key may truly find nothing.
+fn follows_unanswered_delete(operation: &Operation, earlier: &[Operation]) -> bool {
+    let Op::Delete { key, .. } = &operation.op else {
+        return false;
+    };
+    earlier.iter().any(|other| {
+        other.outcome == Outcome::Indefinite
+            && matches!(&other.op, Op::Delete { key: same, .. } if same == key)
+    })
+}
+
 #[test]
 fn a_good_history_with_one_false_answer_is_rejected() {
     let mut lies = 0;
-    for seed in 0..10 {
+    let first = testkit::seed();
+    for seed in first..first + 10 {
         let good = random(seed);
         let mut rng = SimRng::seed_from_u64(seed);
         for _ in 0..40 {
             let mut history = good.clone();
             let place = rng.random_range(0..history.operations.len());
             let operation = &mut history.operations[place];
-            if operation.outcome != Outcome::Ok || !lie(operation, &mut rng) {
+            let is_explained = follows_unanswered_delete(operation, &good.operations[..place]);
+            if operation.outcome != Outcome::Ok || is_explained || !lie(operation, &mut rng) {
                 continue;
             }
             lies += 1;

@@ -86,10 +86,9 @@ fn damaged_definitions_do_not_panic() {
 
 /// Set `HOLDFAST_DEFINITIONS` to a folder with definitions as YAML, to see whether they would be accepted.
 #[test]
+#[ignore = "needs a folder with definitions in HOLDFAST_DEFINITIONS"]
 fn definitions_of_other_projects_are_accepted() {
-    let Some(folder) = std::env::var_os("HOLDFAST_DEFINITIONS") else {
-        return;
-    };
+    let folder = std::env::var_os("HOLDFAST_DEFINITIONS").expect("HOLDFAST_DEFINITIONS");
     let mut folders = vec![std::path::PathBuf::from(folder)];
     let mut count = 0;
     while let Some(folder) = folders.pop() {
