@@ -230,7 +230,7 @@ async fn data_moves_from_etcd_to_holdfast_and_back() {
         text(&data),
     ]);
     assert!(
-        said.contains(&format!("at revision {}", expected.revision)),
+        said.contains(&format!(" to {} (versions", expected.revision)),
         "{said}"
     );
     let database = path("etcd/member/snap/db");
