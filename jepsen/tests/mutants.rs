@@ -117,7 +117,7 @@ fn catcher(mutant: Mutant) -> Catcher {
 }
 
 /// How many nodes or clusters are simulated for a mutant.
-const SEEDS: &str = "60";
+const SEEDS: &str = "300";
 
 /// Where to begin: few seeds catch these mutants, and those before would take minutes. If another change moves that seed, the
 /// run only takes longer.

@@ -10,6 +10,7 @@
 //! - what is committed and what is applied does not go back;
 //! - what a member told another to be on its disk is there when it starts again: votes and entries;
 //! - a member stops by itself only if its disk failed, and no task of it panics;
+//! - a leader pauses before it tries a member again that it could not reach;
 //! - [`Ledger`](crate::ledger::Ledger): each revision is the whole effect of one write, in real-time order; reads that
 //!   are linearizable see all that anybody knew when they began, the others never less than their member showed before;
 //! - the watcher of each member sees each revision once, whole, and in order, through all lives of the member; so does
@@ -180,6 +181,18 @@ pub fn run(plan: Plan) -> Result<Report, Violation> {
 /// For `time`, nothing fails, but every message between members takes about `delay`: there must be no election.
 pub fn run_slow(plan: Plan, delay: Duration, time: Duration) -> Result<Report, Violation> {
     World::new(plan, None).run_slow(delay, time)
+}
+
+/// For two seconds a follower refuses all that it is asked: the leader must pause between its tries.
+pub fn run_with_refusals(plan: Plan) -> Result<(), Violation> {
+    let mut world = World::new(plan, Some(3));
+    world.heal()?;
+    world.recover()?;
+    let follower = (world.leader().unwrap_or(0) + 1) % 3;
+    world.crash(follower, Death::Kill)?;
+    let (id, never_starts) = (world.ids[follower], Arc::default());
+    world.network.up(id, Group(world.next_group), never_starts);
+    world.pass(Duration::from_secs(2))
 }
 
 fn violation<T>(text: String) -> Result<T, Violation> {

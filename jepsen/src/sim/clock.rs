@@ -72,7 +72,7 @@ impl Sub for SimInstant {
 
 impl openraft_rt::Instant for SimInstant {
     fn now() -> SimInstant {
-        Shared::current().now()
+        Shared::current_time()
     }
 }
 

@@ -21,12 +21,14 @@ pub type SimRng = ChaCha8Rng;
 
 pub(super) type TaskFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// The future passed to `block_on`. It is polled from the stack, and so is no entry of `tasks`.
-const MAIN: u64 = 0;
+/// The future passed to `block_on`. It is polled from the stack, so its place in `tasks` is empty.
+const MAIN: usize = 0;
 /// Virtual time starts well above zero, so that "now minus a while" is an instant.
 const START: Duration = Duration::from_secs(1_000_000);
 /// Upper bound of the virtual time one step takes, in nanoseconds.
 const STEP_NANOS: u64 = 4_000;
+/// A condition that its own group did not bring about is noticed before so much virtual time has passed.
+const NOTICE: Duration = Duration::from_millis(1);
 
 /// A set of tasks that live and die together: the processes of the simulated world.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -70,22 +72,37 @@ struct Task {
     waker: Waker,
 }
 
+/// The tasks by their ids, which count up and are never used again.
+struct Tasks(Vec<Option<Box<Task>>>);
+
+impl Tasks {
+    fn get(&mut self, id: usize) -> Option<&mut Task> {
+        self.0[id].as_deref_mut()
+    }
+
+    fn iter(&self) -> impl Iterator<Item = (usize, &Task)> {
+        let all = self.0.iter().enumerate();
+        all.filter_map(|(id, task)| Some((id, task.as_deref()?)))
+    }
+}
+
 struct State {
     now: SimInstant,
+    /// When the conditions of all groups were last tested.
+    tested: SimInstant,
     rng: SimRng,
     /// Seeds of the generators handed out, apart from `rng` so that drawing more of them in a
     /// task does not shift the schedule.
     seeds: SimRng,
-    tasks: BTreeMap<u64, Task>,
+    tasks: Tasks,
     /// Ascending ids. Few are ready at a time, so a sorted vector beats a tree.
-    ready: Vec<u64>,
+    ready: Vec<usize>,
     /// Groups of which nothing runs, and their tasks that are ready.
     paused: BTreeSet<Group>,
-    held: BTreeSet<u64>,
+    held: BTreeSet<usize>,
     /// Groups of which nothing runs ever again.
     killed: BTreeSet<Group>,
     timers: BTreeMap<(SimInstant, u64), Waker>,
-    next_task: u64,
     next_timer: u64,
     group: Group,
     steps: u64,
@@ -101,9 +118,9 @@ impl State {
             .rotate_left(23);
     }
 
-    fn wake(&mut self, id: u64) {
+    fn wake(&mut self, id: usize) {
         if id != MAIN {
-            let Some(task) = self.tasks.get(&id) else {
+            let Some(task) = self.tasks.get(id) else {
                 return;
             };
             if self.paused.contains(&task.group) {
@@ -117,11 +134,23 @@ impl State {
     }
 
     /// Removes a task that is gone from those that are ready.
-    fn forget(&mut self, id: u64) {
+    fn forget(&mut self, id: usize) {
         self.held.remove(&id);
         if let Ok(at) = self.ready.binary_search(&id) {
             self.ready.remove(at);
         }
+    }
+
+    /// Whether to test the conditions of all groups before the clock jumps. Time, or a test between two steps, may have
+    /// made one hold. Most jumps are tiny, and testing before each of them would take a tenth of a run.
+    fn must_test_all(&mut self) -> bool {
+        let next = self.timers.first_key_value();
+        let is_due =
+            self.ready.is_empty() && next.is_none_or(|((at, _), _)| *at >= self.tested + NOTICE);
+        if is_due {
+            self.tested = self.now;
+        }
+        is_due
     }
 
     /// The wakers of all timers that are due, in the order of their deadlines.
@@ -152,7 +181,7 @@ struct Condition {
 
 struct TaskWaker {
     shared: Weak<Shared>,
-    id: u64,
+    id: usize,
 }
 
 impl Wake for TaskWaker {
@@ -168,6 +197,8 @@ impl Wake for TaskWaker {
     }
 }
 
+const OUTSIDE: &str = "the simulated runtime is used inside Simulation::enter only";
+
 thread_local! {
     static CURRENT: RefCell<Option<Arc<Shared>>> = const { RefCell::new(None) };
 }
@@ -176,9 +207,14 @@ impl Shared {
     /// The simulation that this thread runs at the moment.
     #[track_caller]
     pub(super) fn current() -> Arc<Shared> {
-        CURRENT
-            .with_borrow(Clone::clone)
-            .expect("the simulated runtime is used inside Simulation::enter only")
+        CURRENT.with_borrow(Clone::clone).expect(OUTSIDE)
+    }
+
+    /// The time of the simulation that this thread runs at the moment.
+    #[track_caller]
+    pub(super) fn current_time() -> SimInstant {
+        let now = CURRENT.with_borrow(|shared| shared.as_deref().map(Shared::now));
+        now.expect(OUTSIDE)
     }
 
     pub(super) fn now(&self) -> SimInstant {
@@ -213,20 +249,16 @@ impl Shared {
             return;
         }
         let mut state = self.state.lock();
-        let id = state.next_task;
-        state.next_task += 1;
+        let id = state.tasks.0.len();
         let waker = Waker::from(Arc::new(TaskWaker {
             shared: Arc::downgrade(self),
             id,
         }));
-        state.tasks.insert(
-            id,
-            Task {
-                group,
-                future: Some(future),
-                waker,
-            },
-        );
+        state.tasks.0.push(Some(Box::new(Task {
+            group,
+            future: Some(future),
+            waker,
+        })));
         state.wake(id);
     }
 
@@ -276,12 +308,12 @@ impl Shared {
         let at = state.rng.random_range(0..state.ready.len());
         let id = state.ready.remove(at);
         state.now += Duration::from_nanos(state.rng.random_range(0..STEP_NANOS));
-        state.fold(id);
+        state.fold(id as u64);
         state.group = Group::default();
         if id == MAIN {
             return Ok(Turn::Main);
         }
-        let task = state.tasks.get_mut(&id).expect("a ready task exists");
+        let task = state.tasks.get(id).expect("a ready task exists");
         state.group = task.group;
         // Absent when a task steps the simulation that polls it, which is a mistake of the test.
         let future = task.future.take().expect("a task is polled by one step");
@@ -289,8 +321,7 @@ impl Shared {
     }
 
     fn step(self: &Arc<Self>, main: Option<&mut dyn FnMut()>) -> Step {
-        // A test may have changed what a condition looks at between two steps.
-        if self.state.lock().ready.is_empty() {
+        if self.state.lock().must_test_all() {
             for waker in self.met(None) {
                 waker.wake();
             }
@@ -310,13 +341,13 @@ impl Shared {
             Turn::Task(id, mut future, waker) => {
                 let polled = future.as_mut().poll(&mut Context::from_waker(&waker));
                 let mut state = self.state.lock();
-                match (polled, state.tasks.get_mut(&id)) {
+                match (polled, state.tasks.get(id)) {
                     (Poll::Pending, Some(task)) => {
                         task.future = Some(future);
                     }
                     // Ended, or killed by what it did itself. Destructors run outside the lock.
                     _ => {
-                        let task = state.tasks.remove(&id);
+                        let task = state.tasks.0[id].take();
                         // It may have woken itself in its last step.
                         state.forget(id);
                         drop(state);
@@ -344,35 +375,24 @@ impl Shared {
 
     /// The wakers of the conditions that hold now, of one group or of all.
     fn met(&self, group: Option<Group>) -> Vec<Waker> {
-        let mut met = Vec::new();
         let mut conditions = self.conditions.lock();
         let from = group.unwrap_or_default();
         let to = group.unwrap_or(Group(u32::MAX));
-        let holding = conditions
-            .range((from, 0)..=(to, u64::MAX))
-            .filter(|(_, condition)| (condition.test)())
-            .map(|(key, _)| *key);
-        for key in holding.collect::<Vec<_>>() {
-            met.extend(conditions.remove(&key).map(|condition| condition.waker));
-        }
-        met
+        let all = (from, 0)..=(to, u64::MAX);
+        let met = conditions.extract_if(all, |_, condition| (condition.test)());
+        met.map(|(_, condition)| condition.waker).collect()
     }
 
     /// Forgets the tasks that `dies` names; their futures are dropped after the lock is released,
     /// as destructors wake others.
     fn remove_tasks(&self, dies: impl Fn(&Task) -> bool) -> usize {
         let mut state = self.state.lock();
-        let state_ref = &mut *state;
-        let dead: Vec<u64> = state_ref
-            .tasks
-            .iter()
-            .filter(|(_, task)| dies(task))
-            .map(|(id, _)| *id)
-            .collect();
+        let dead = state.tasks.iter().filter(|(_, task)| dies(task));
+        let dead: Vec<usize> = dead.map(|(id, _)| id).collect();
         let mut removed = Vec::with_capacity(dead.len());
         for id in dead {
-            removed.extend(state_ref.tasks.remove(&id));
-            state_ref.forget(id);
+            removed.extend(state.tasks.0[id].take());
+            state.forget(id);
         }
         drop(state);
         removed.len()
@@ -427,7 +447,7 @@ impl Drop for Until {
 enum Turn {
     Wait,
     Main,
-    Task(u64, TaskFuture, Waker),
+    Task(usize, TaskFuture, Waker),
 }
 
 /// A world of tasks under one seed. Dropping it drops the tasks.
@@ -483,15 +503,15 @@ impl Simulation {
             shared: Arc::new(Shared {
                 state: Mutex::new(State {
                     now: SimInstant::after(START),
+                    tested: SimInstant::after(START),
                     rng: SimRng::seed_from_u64(seed),
                     seeds,
-                    tasks: BTreeMap::new(),
+                    tasks: Tasks(vec![None]),
                     ready: Vec::new(),
                     paused: BTreeSet::new(),
                     held: BTreeSet::new(),
                     killed: BTreeSet::new(),
                     timers: BTreeMap::new(),
-                    next_task: MAIN + 1,
                     next_timer: 0,
                     group: Group::default(),
                     steps: 0,
@@ -612,9 +632,9 @@ impl Simulation {
         let mut state = self.shared.state.lock();
         let state = &mut *state;
         state.paused.insert(group);
-        let (tasks, held) = (&state.tasks, &mut state.held);
+        let (tasks, held) = (&mut state.tasks, &mut state.held);
         state.ready.retain(|id| {
-            let is_held = tasks.get(id).is_some_and(|task| task.group == group);
+            let is_held = tasks.get(*id).is_some_and(|task| task.group == group);
             if is_held {
                 held.insert(*id);
             }
@@ -686,6 +706,6 @@ impl Simulation {
     /// Tasks that have not ended.
     #[must_use]
     pub fn tasks(&self) -> usize {
-        self.shared.state.lock().tasks.len()
+        self.shared.state.lock().tasks.iter().count()
     }
 }

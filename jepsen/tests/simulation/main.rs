@@ -8,6 +8,5 @@ mod old_folders;
 mod one_node;
 mod runtime;
 
-/// The server's allocator: with the system's, simulations are slower.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+// The server's allocator: with the system's, simulations are slower.
+use mimalloc as _;

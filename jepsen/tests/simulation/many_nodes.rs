@@ -14,11 +14,11 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use jepsen::many_nodes::{Plan, run, run_slow, stale_leader};
+use jepsen::many_nodes::{Plan, run, run_slow, run_with_refusals, stale_leader};
 use testkit::{from_env, seed, seeds};
 
 /// Runs in CI.
-const SEEDS: u64 = 60;
+const SEEDS: u64 = 300;
 /// Runs of the long form.
 const MANY_SEEDS: u64 = 5_000;
 
@@ -143,6 +143,15 @@ fn a_slow_network_causes_no_election() {
 #[ignore = "some minutes: cargo test -p holdfast-jepsen --test simulation many_nodes -- --ignored --nocapture"]
 fn an_hour_of_a_slow_network_causes_no_election() {
     endure_a_slow_network(Duration::from_secs(3_600));
+}
+
+#[test]
+fn a_leader_pauses_before_it_tries_a_member_again_that_refuses() {
+    let plan = Plan {
+        seed: seed(),
+        is_told: false,
+    };
+    run_with_refusals(plan).unwrap_or_else(|violation| panic!("SEED={}: {violation}", plan.seed));
 }
 
 #[test]

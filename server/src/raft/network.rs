@@ -173,10 +173,14 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
             });
             let opened = link.append(Box::pin(requests));
             let patience = option.hard_ttl().max(LEAST_PATIENCE);
-            let answers = R::timeout(patience, opened)
-                .await
-                .map_err(|_| too_late())?
-                .map_err(link_error)?;
+            let answers = match R::timeout(patience, opened).await.map_err(|_| too_late())? {
+                Ok(answers) => answers,
+                Err(error) => {
+                    // openraft pauses only before it sends a request, and a stream that did not open asks for none.
+                    R::sleep(PAUSE).await;
+                    return Err(link_error(error));
+                }
+            };
             let results = stream::unfold(answers, move |mut answers| {
                 let (on_its_way, memory) = (on_its_way.clone(), memory.clone());
                 let leader = leader.clone();

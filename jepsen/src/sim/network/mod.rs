@@ -86,6 +86,8 @@ struct Direction {
     /// How many cuts are in force: partitions may overlap.
     cuts: u32,
     since: Option<SimInstant>,
+    /// The second in which the last stream of entries was opened, and how many were opened in it.
+    streams: (u64, u32),
 }
 
 struct State {
@@ -119,6 +121,8 @@ impl std::fmt::Debug for Network {
 
 /// How long a call waits for a connection.
 const CONNECT: Duration = Duration::from_millis(500);
+/// A leader that opens more streams to one member within a second tries again without a pause.
+const MOST_STREAMS: u32 = 300;
 
 impl Network {
     /// A network without members, on which a link breaks after `keep_alive` of silence.
@@ -244,6 +248,18 @@ impl Network {
         (!is_lost).then_some(now + Duration::from_micros(micros))
     }
 
+    /// Counts a new stream. A panic of a member's task fails the run.
+    fn count_stream(&self, from: u64, to: u64) {
+        let now = SimInstant::now().since_epoch().as_secs();
+        let mut state = self.state.lock();
+        let (second, count) = &mut state.directions.entry((from, to)).or_default().streams;
+        (*second, *count) = (now, if *second == now { *count + 1 } else { 1 });
+        assert!(
+            *count <= MOST_STREAMS,
+            "member {from:x} opens streams to {to:x} without a pause"
+        );
+    }
+
     fn is_doubled(&self, from: u64, to: u64) -> bool {
         let mut state = self.state.lock();
         let State {
@@ -335,6 +351,14 @@ impl Ends {
 
     fn changes(&self) -> SimWatchReceiver<u64> {
         self.network.changes.subscribe()
+    }
+
+    /// Ends when the other end can be heard.
+    async fn open(&self) {
+        let mut changes = self.changes();
+        while self.way() != Way::Open {
+            changes.changed().await.ok();
+        }
     }
 
     /// Ends when this end considers the connection broken.
@@ -712,7 +736,11 @@ impl<T> Arriving<T> {
     /// The next message; none when the sender is gone or the connection broke.
     async fn next(&mut self) -> Option<T> {
         let Self { ends, receiver } = self;
-        let sent = ends.unless_broken(receiver.recv()).await??;
+        let Some(sent) = ends.unless_broken(receiver.recv()).await? else {
+            // A machine without power cannot say that its stream has ended.
+            ends.unless_broken(ends.open()).await;
+            return None;
+        };
         let (arrival, item) = sent?;
         ends.arrival(arrival).await.then_some(item)
     }
@@ -760,6 +788,7 @@ impl Peer for Link {
         &self,
         requests: Requests<AppendRequest>,
     ) -> BoxFuture<Result<Answers<AppendReply>, LinkError>> {
+        self.network.count_stream(self.from, self.to);
         self.open(requests, |local, requests| local.append(requests))
     }
 
