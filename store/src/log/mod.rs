@@ -49,7 +49,7 @@ pub const LITTLE: usize = 8 << 10;
 /// How a log is kept.
 #[derive(Clone, Debug)]
 pub struct LogOptions {
-    /// The size of a segment.
+    /// The size of a segment. The first ones of a log are smaller.
     pub segment_bytes: u64,
     /// How much of the newest entries stays in memory.
     pub tail_bytes: usize,
@@ -72,6 +72,12 @@ impl LogOptions {
             member_id,
             quiet: worker::QUIET,
         }
+    }
+
+    /// The size of a new segment. The first ones are small, and each has twice the size of the one before: a new node
+    /// need not wait for 64 MiB of zeros, and one that has written little need not read them at each start.
+    fn size_of(&self, sequence: u32) -> u64 {
+        self.segment_bytes.min((2 << 20) << sequence.min(10))
     }
 }
 

@@ -18,9 +18,6 @@ use crate::entry::Membership;
 use crate::fs::{BLOCK, WalFile, WalFs};
 use crate::mutant::{self, Mutant};
 
-/// The very first segment is small, so that a fresh node need not wait for 64 MiB of zeros.
-const FIRST_SEGMENT: u64 = 4 << 20;
-
 /// What was found.
 pub(super) struct Found {
     pub(super) index: Index,
@@ -112,7 +109,7 @@ fn remove_unfinished(fs: &dyn WalFs) -> Result<(), LogError> {
 }
 
 fn fresh(fs: &dyn WalFs, options: &LogOptions) -> Result<Found, LogError> {
-    let size = options.segment_bytes.min(FIRST_SEGMENT);
+    let size = options.size_of(1);
     let blank = segment::prepare(fs, 1, size, &AtomicBool::new(false));
     let blank = blank.map_err(|source| failed(fs, "make", 1, source))?;
     Ok(Found {

@@ -327,9 +327,11 @@ impl Writing {
             .sequence
             .checked_add(1)
             .ok_or(io::ErrorKind::FileTooLarge)?;
-        let blank =
-            self.shared
-                .take_segment(sequence, self.options.segment_bytes, self.waits_for_space)?;
+        let blank = self.shared.take_segment(
+            sequence,
+            self.options.size_of(sequence),
+            self.waits_for_space,
+        )?;
         self.writer.frame(Kind::Seal, 0, 0, &[]);
         self.flush()?;
         self.segment = blank.into();
@@ -353,7 +355,7 @@ impl Writing {
     /// Asks for the segment after this one.
     fn want_next(&self) {
         if let Some(next) = self.segment.sequence.checked_add(1) {
-            self.shared.keeper.want(next, self.options.segment_bytes);
+            self.shared.keeper.want(next, self.options.size_of(next));
         }
     }
 

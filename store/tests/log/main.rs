@@ -13,6 +13,5 @@ mod subsets;
 mod threads;
 mod verify;
 
-/// These tests allocate all the time. This is also the server's allocator.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+// These tests allocate all the time. This is also the server's allocator.
+use mimalloc as _;

@@ -214,6 +214,18 @@ fn the_next_segment_is_created_in_advance() {
 }
 
 #[test]
+fn the_first_segments_double_until_they_have_the_full_size() {
+    let disk = SimFs::new(1);
+    let (log, mut worker, _) = open(&disk, &options(12 << 20)).unwrap();
+    log.append(entries(1, 0..5, 1 << 20), must());
+    worker.run_once();
+    let mut names = disk.list().unwrap();
+    names.sort();
+    let size = |name: &String| disk.contents(name).unwrap().len() >> 20;
+    assert_eq!(names.iter().map(size).collect::<Vec<_>>(), [4, 8, 12]);
+}
+
+#[test]
 fn a_start_clears_stray_bytes_anywhere_in_a_large_next_segment() {
     const LARGE: usize = 600 << 10;
     for at in [0, (256 << 10) - 1, 256 << 10, LARGE - 1] {

@@ -10,7 +10,7 @@ mod follower;
 mod rights;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use machinery::custom;
 use machinery::json::Value;
@@ -39,21 +39,24 @@ pub(crate) struct Catalogue {
 
 /// The catalogue of now.
 pub(crate) struct Live {
-    now: watch::Sender<Arc<Catalogue>>,
+    /// A node that is only a store never needs it, and does not read the schemas.
+    now: LazyLock<watch::Sender<Arc<Catalogue>>>,
     follower: Follower,
 }
 
 impl Live {
     pub(crate) fn new() -> Self {
-        let kinds = Arc::new(Kinds::builtin().clone());
-        let builtin = Catalogue {
-            keys: Keys::new(&kinds),
-            documents: Documents::new(kinds.clone()),
-            kinds,
-            definitions: Vec::new(),
+        let builtin = || {
+            let kinds = Arc::new(Kinds::builtin().clone());
+            watch::Sender::new(Arc::new(Catalogue {
+                keys: Keys::new(&kinds),
+                documents: Documents::new(kinds.clone()),
+                kinds,
+                definitions: Vec::new(),
+            }))
         };
         Self {
-            now: watch::channel(Arc::new(builtin)).0,
+            now: LazyLock::new(builtin),
             follower: Follower::new(DEFINITIONS),
         }
     }
