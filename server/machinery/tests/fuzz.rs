@@ -23,9 +23,8 @@ use machinery::{convert, defaults, validate};
 use manifests::Manifest;
 use mutate::{FORMATS, Format, Random, mutated};
 
-/// These tests allocate all the time. This is also the server's allocator.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+// These tests allocate all the time. This is also the server's allocator.
+use mimalloc as _;
 
 /// Bodies a run, if BODIES does not say another number.
 const BODIES: usize = 200_000;

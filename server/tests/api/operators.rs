@@ -142,18 +142,8 @@ fn the_python_client_works() {
     works(
         || python("python_client.py"),
         &[
-            "lease_election",
-            "config_map_election",
-            "objects",
-            "finalizers",
-            "owners",
-            "patches",
-            "lists",
-            "shared_informer",
-            "dynamic_client",
-            "manifests",
-            "custom_resource_definitions",
-            "events",
+            "lease_election,objects,finalizers,owners,patches,lists",
+            "config_map_election,shared_informer,dynamic_client,manifests,custom_resource_definitions,events",
         ],
     );
 }

@@ -25,3 +25,6 @@ mod tls;
 mod unread;
 mod watch;
 mod wire;
+
+// The random tests allocate all the time.
+use mimalloc as _;

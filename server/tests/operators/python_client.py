@@ -1,10 +1,11 @@
-"""Has the official Python client do the work of an operator: python_client.py WORK
+"""Has the official Python client do the work of an operator: python_client.py WORK[,WORK...]
 
 KUBECONFIG, in the environment, is a path. WORK is a function below whose name does not begin with an underscore.
 Exits with 0, or explains what was not as expected.
 """
 
 import logging
+import multiprocessing
 import os
 import sys
 import tempfile
@@ -479,15 +480,31 @@ def _deployment(name):
                      "template": {"metadata": {"labels": {"app": name}}, "spec": {"containers": containers}}}}
 
 
-def _main():
-    logging.disable(logging.ERROR)
-    [work] = sys.argv[1:]
+def _do(work):
     connect()
-    if work.startswith("_"):
-        sys.exit(f"no such work: {work}")
     globals()[work]()
     # The threads of candidates still run and print, which would crash the interpreter while it ends.
     os._exit(0)
+
+
+def _main():
+    """Each work gets a process of its own. It is forked, because importing the client takes seconds."""
+    logging.disable(logging.ERROR)
+    [works] = sys.argv[1:]
+    # The client imports these at their first use.
+    _ = client.CoreV1Api, client.AppsV1Api
+    failed = []
+    for work in works.split(","):
+        if work.startswith("_"):
+            sys.exit(f"no such work: {work}")
+        process = multiprocessing.get_context("fork").Process(target=_do, args=[work], name=work)
+        process.start()
+        process.join(3 * PATIENCE_SECONDS)
+        if process.exitcode != 0:
+            process.kill()
+            failed.append(work)
+    if failed:
+        sys.exit(f"these works failed: {failed}")
 
 
 if __name__ == "__main__":
