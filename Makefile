@@ -129,7 +129,7 @@ protoc: packages
 CLIENT_GO := $(TOOLS)/bin/client-go-check
 PYTHON_CLIENTS := $(TOOLS)/operators-python/of-requirements.txt
 KUBE_APISERVER := $(TOOLS)/bin/kube-apiserver-check
-GO_QUICKLY := -mod=readonly -trimpath $(patsubst %,-gcflags "%/...=-N -l -dwarf=false",k8s.io sigs.k8s.io/controller-runtime) -ldflags "-s -w"
+GO_QUICKLY := -mod=readonly -trimpath $(patsubst %,-gcflags "%/...=-N -l -dwarf=false",k8s.io sigs.k8s.io github.com/go-openapi github.com/google/gnostic-models) -ldflags "-s -w"
 operators: packages $(CLIENT_GO) $(KUBE_APISERVER) $(PYTHON_CLIENTS)
 $(CLIENT_GO): $(shell find server/tests/operators/client_go -type f)
 	@$(HAVE_GO); \

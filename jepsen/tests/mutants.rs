@@ -126,9 +126,8 @@ fn first_seed(mutant: Mutant) -> u32 {
         Mutant::FlushAhead => 51,
         Mutant::QuorumLossUnnoticed => 19,
         Mutant::PurgeBeforeFlush => 11,
-        Mutant::AckBeforeSync => 6,
-        Mutant::LeftUnsynced | Mutant::UnknownSaidRefused => 5,
-        Mutant::BatchSentAgain => 4,
+        Mutant::AckBeforeSync | Mutant::LeftUnsynced => 9,
+        Mutant::BatchSentAgain | Mutant::UnknownSaidRefused => 5,
         Mutant::LeaderRestored => 3,
         _ => 0,
     }
@@ -252,11 +251,13 @@ fn every_mutant_is_caught() {
         let mut names = only.iter().flat_map(|only| only.split(','));
         only.is_none() || names.any(|name| name == mutant.name())
     };
-    let mutants: Vec<_> = Mutant::ALL
+    let mut mutants: Vec<_> = Mutant::ALL
         .into_iter()
         .filter(|mutant| is_wanted(*mutant))
         .map(|mutant| (mutant, catcher(mutant)))
         .collect();
+    // A real cluster mostly waits, so it begins first.
+    mutants.sort_by_key(|(_, (_, test, _))| *test != "cluster");
     let catchers: BTreeSet<Catcher> = mutants.iter().map(|(_, catcher)| *catcher).collect();
     let binaries = find(&catchers);
     let binary = |(package, test, _): Catcher| &*binaries[&(package, test)];

@@ -30,6 +30,11 @@ pub(crate) const CLUSTER: u64 = 0xc1;
 /// How long a member waits for its leader before it stands for election.
 pub(crate) const ELECTION: Duration = Duration::from_millis(700);
 
+thread_local! {
+    /// Nobody reads them here. New ones for each start would take a twelfth of a run.
+    static METRICS: Arc<Metrics> = Arc::new(Metrics::new(false));
+}
+
 /// Why a start failed.
 #[derive(Debug)]
 pub(crate) enum BootError {
@@ -181,7 +186,7 @@ pub(crate) async fn start(parts: Parts, boot: &Mutex<Boot>) -> Result<Node, Boot
         hub,
         term,
         databases: Arc::default(),
-        metrics: Arc::new(Metrics::new(false)),
+        metrics: METRICS.with(Arc::clone),
         admission: Arc::default(),
         exec,
         clock,
