@@ -366,6 +366,8 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
     ));
     if !config.listen_api_urls.is_empty() {
         certificates::tell_of_doors(&config);
+        // Read the schemas here, and not on a thread that serves connections.
+        machinery::kind::Kinds::builtin();
         shards.handles()[0].spawn(resource::look_after(api.clone()));
     }
     let http_only = Arc::new(HttpOnly(service.clone()));

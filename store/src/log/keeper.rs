@@ -94,7 +94,7 @@ impl Keeper {
 }
 
 impl Shared {
-    /// Takes the segment; makes it now if it is not there yet.
+    /// Takes the segment; makes it now if it is not there yet, or is too small.
     ///
     /// With `waits`, waits while the disk is full, unless the log is closed: queued changes can be written later
     /// without any loss, but a log that failed would take the node down.
@@ -121,7 +121,8 @@ impl Shared {
         }
         work.wanted.take_if(|(wanted, _)| *wanted == sequence);
         work.failed.take_if(|(failed, _)| *failed == sequence);
-        if let Some(blank) = work.ready.take_if(|blank| blank.sequence == sequence) {
+        let ready = work.ready.take_if(|blank| blank.sequence == sequence);
+        if let Some(blank) = ready.filter(|blank| blank.size >= size) {
             return Ok(blank);
         }
         drop(work);

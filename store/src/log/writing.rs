@@ -315,23 +315,29 @@ impl Writing {
         if is_fresh || self.position() + (size + HEAD) as u64 <= self.segment.size {
             return Ok(false);
         }
-        self.roll()?;
+        self.roll(size)?;
         Ok(true)
     }
 
-    /// Seals the segment and begins the next. The next one's name is durable before the seal says that there is
+    /// Seals the segment and begins the next, for a frame of this size. Its name is durable before the seal says that there is
     /// one, and the seal is durable before anything is written there.
-    fn roll(&mut self) -> io::Result<()> {
+    fn roll(&mut self, frame: usize) -> io::Result<()> {
         let sequence = self
             .segment
             .sequence
             .checked_add(1)
             .ok_or(io::ErrorKind::FileTooLarge)?;
-        let blank = self.shared.take_segment(
-            sequence,
-            self.options.size_of(sequence),
-            self.waits_for_space,
-        )?;
+        // A segment must not grow while it is written: on a full disk, that would fail and not wait.
+        let usual = self.options.size_of(sequence);
+        let fits = (Header::FRAME + 2 * HEAD + frame) as u64 <= usual;
+        let size = if fits {
+            usual
+        } else {
+            self.options.segment_bytes
+        };
+        let blank = self
+            .shared
+            .take_segment(sequence, size, self.waits_for_space)?;
         self.writer.frame(Kind::Seal, 0, 0, &[]);
         self.flush()?;
         self.segment = blank.into();

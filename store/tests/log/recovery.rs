@@ -226,6 +226,19 @@ fn the_first_segments_double_until_they_have_the_full_size() {
 }
 
 #[test]
+fn an_entry_that_is_too_large_for_a_first_segment_gets_one_of_the_full_size() {
+    let disk = SimFs::new(1);
+    let (log, mut worker, _) = open(&disk, &options(12 << 20)).unwrap();
+    for (indexes, size) in [(0..1, 100), (1..2, 9 << 20)] {
+        log.append(entries(1, indexes, size), must());
+        worker.run_once();
+    }
+    assert_eq!(disk.contents("0000000002.wal").unwrap().len(), 12 << 20);
+    drop((log, worker));
+    open(&disk, &options(12 << 20)).unwrap();
+}
+
+#[test]
 fn a_start_clears_stray_bytes_anywhere_in_a_large_next_segment() {
     const LARGE: usize = 600 << 10;
     for at in [0, (256 << 10) - 1, 256 << 10, LARGE - 1] {
