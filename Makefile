@@ -226,9 +226,13 @@ tools: etcd kubectl browser operators network
 tests-built: setup protoc tools
 	$(BUILD_TESTS)
 
-# Clippy builds the tests (see .cargo/rustc.sh), and cargo repeats the warnings of crates that are built already.
-lint: setup protoc
+lint: formatted no-warnings
+
+formatted:
 	cargo fmt --all --check
+
+# Clippy builds the tests (see .cargo/rustc.sh), and cargo repeats the warnings of crates that are built already.
+no-warnings: setup protoc
 	@cargo clippy --version
 	@warnings=$$(MAKEFLAGS= $(BUILD_TESTS) --quiet 2>&1) && [ -z "$$warnings" ] || { echo "$$warnings"; echo "warnings count as errors"; exit 1; }
 
@@ -243,11 +247,10 @@ AFTER_FAULTS := command_line processes
 TARGETS := $(sort $(basename $(notdir $(wildcard */tests/*.rs */*/tests/*.rs) $(patsubst %/main.rs,%,$(wildcard */tests/*/main.rs */*/tests/*/main.rs)))))
 LOGS := target/test-logs
 test: packages
-	cargo fmt --all --check
 	@# Cargo often leaves a processor idle, and so does a download. So other people's programs are fetched and built beside it.
 	@$(MAKE) --no-print-directory tools & \
-	$(MAKE) --no-print-directory setup protoc && $(BUILD_TESTS); built=$$?; wait $$! && exit $$built
-	@$(MAKE) --no-print-directory lint
+	$(MAKE) --no-print-directory formatted setup protoc && $(BUILD_TESTS); built=$$?; wait $$! && exit $$built
+	@$(MAKE) --no-print-directory no-warnings
 	@rm -rf $(LOGS) && mkdir -p $(LOGS)
 	@$(MAKE) --no-print-directory --jobs=4 --keep-going calm computing-in-background simulating-in-background || \
 	{ echo "The tests that failed, once more. Whole logs: $(LOGS)"; sed -n '/^failures:$$/,/^test result/p' $(LOGS)/*; exit 1; }
@@ -305,8 +308,8 @@ explore: setup protoc network etcd kubectl kubernetes browser operators
 CEL_TESTS := $(CURDIR)/server/machinery/tests/cel
 compare-api: export ANSWERS = $(if $(RECORD),$(CEL_TESTS)/recorded.json.gz,$(CURDIR)/target/cel.json.gz)
 compare-api: tests-built kubernetes
-	@$(HAVE_GO); \
-	(cd jepsen/kubernetes && CGO_ENABLED=0 go run -trimpath ./cel $(CEL_TESTS)/subject.yaml $(or $(SEED),1) 12000) >target/cel.json && \
+	@($(HAVE_GO); cd jepsen/kubernetes && \
+	  CGO_ENABLED=0 go run -trimpath ./cel $(CEL_TESTS)/subject.yaml $(or $(SEED),1) 12000 >$(CURDIR)/target/cel.json) && \
 	gzip <target/cel.json >"$$ANSWERS" && $(TESTS) --test cel && \
 	CASES=owners: $(TESTS) --test api -- --ignored --nocapture --test-threads=1 kube_apiserver
 

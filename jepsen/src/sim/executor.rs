@@ -543,8 +543,8 @@ impl Simulation {
         handle
     }
 
-    /// Ends when the test holds at the end of a step of the group that waits, or when nothing else can happen. The
-    /// test must not use the simulation.
+    /// Ends when the test holds at the end of a step of the group that waits, or at the latest a millisecond of
+    /// virtual time later, and always before the simulation is quiet. The test must not use the simulation.
     pub fn until(test: impl Fn() -> bool + Send + Sync + 'static) -> Until {
         Until {
             shared: Shared::current(),

@@ -367,12 +367,12 @@ pub(crate) async fn flusher(node: Node) {
     let mut rng = Simulation::thread_rng();
     // In some lives it does so all the time, in some never: then only what the node flushes itself survives a crash.
     let longest = 1_u64 << rng.random_range(8..24);
-    let revision = || node.reader().view().revision;
+    let applied = || node.status().applied_index;
     loop {
-        let flushed = revision();
+        let flushed = applied();
         Simulation::sleep(Duration::from_micros(rng.random_range(100..=longest))).await;
         // Flushes of nothing would be a quarter of all steps.
-        if revision() == flushed {
+        if applied() == flushed {
             Simulation::sleep(Duration::from_micros(rng.random_range(0..4_000))).await;
         }
         // The node must notice a failure itself, on its next write.

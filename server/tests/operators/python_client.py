@@ -4,6 +4,7 @@ KUBECONFIG, in the environment, is a path. WORK is a function below whose name d
 Exits with 0, or explains what was not as expected.
 """
 
+import faulthandler
 import logging
 import multiprocessing
 import os
@@ -481,6 +482,7 @@ def _deployment(name):
 
 
 def _do(work):
+    faulthandler.dump_traceback_later(3 * PATIENCE_SECONDS, exit=True)
     connect()
     globals()[work]()
     # The threads of candidates still run and print, which would crash the interpreter while it ends.
@@ -493,18 +495,14 @@ def _main():
     [works] = sys.argv[1:]
     # The client imports these at their first use.
     _ = client.CoreV1Api, client.AppsV1Api
-    failed = []
     for work in works.split(","):
         if work.startswith("_"):
             sys.exit(f"no such work: {work}")
         process = multiprocessing.get_context("fork").Process(target=_do, args=[work], name=work)
         process.start()
-        process.join(3 * PATIENCE_SECONDS)
+        process.join()
         if process.exitcode != 0:
-            process.kill()
-            failed.append(work)
-    if failed:
-        sys.exit(f"these works failed: {failed}")
+            sys.exit(f"{work} ended with {process.exitcode}")
 
 
 if __name__ == "__main__":

@@ -758,10 +758,10 @@ fn arriving<T: Send + 'static>(
         |(mut arriving, breaks)| async move {
             let Arriving { ends, receiver } = &mut arriving;
             let item = match ends.unless_broken(receiver.recv()).await {
-                // The sender has sent all it will.
-                Some(None) => return None,
+                // The sender has sent all it will, if it can still say so.
+                Some(None) if ends.unless_broken(ends.open()).await.is_some() => return None,
                 Some(Some(Some((arrival, item)))) => ends.arrival(arrival).await.then_some(item),
-                Some(Some(None)) | None => None,
+                Some(Some(None) | None) | None => None,
             };
             let Some(item) = item else {
                 breaks.abort();
