@@ -11,7 +11,7 @@ import sys
 import kopf
 from kubernetes import client
 
-from checks import connect, equal, eventually, holds, namespace, refused
+from checks import connect, equal, eventually, namespace, refused
 
 FINALIZER = "kopf.zalando.org/KopfFinalizerMarker"
 LAST_HANDLED = "kopf.zalando.org/last-handled-configuration"
@@ -119,8 +119,7 @@ def config_maps(space):
                lambda: "one-copy" not in [one.metadata.name for one in core.list_namespaced_config_map(space).items])
     refused("read what is gone", 404, "NotFound", read)
     equal("calls for a creation", _calls("create"), [("one",)])
-    seen = [kind for kind, _ in _calls("event")]
-    holds(f"the last of {seen} is DELETED", seen[-1] == "DELETED")
+    eventually("the last event is DELETED", lambda: _calls("event")[-1] == ("DELETED", "one"))
     other = core.read_namespaced_config_map("other", space)
     equal("annotations of another object", other.metadata.annotations, None)
 
