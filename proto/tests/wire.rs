@@ -280,9 +280,9 @@ const LOG_FORMAT: (&str, &str) = (
                   grant_permission=10 etcdserverpb.AuthRoleGrantPermissionRequest change,
                   revoke_permission=11 etcdserverpb.AuthRoleRevokePermissionRequest change }
      Login { token=1 bytes }
-     LeaseExpiry { id=1 int64, term=2 uint64 }
+     LeaseExpiry { id=1 int64, term=2 uint64, generation=3 uint64 }
      LeaseCheckpoints { term=1 uint64, checkpoints=2 repeated etcdserverpb.LeaseCheckpoint }
-     Lease { id=1 int64, ttl=2 int64, remaining_ttl=3 int64 }
+     Lease { id=1 int64, ttl=2 int64, remaining_ttl=3 int64, generation=100 uint64 }
      MemberChange.Bootstrap { members=1 repeated etcdserverpb.Member }
      MemberChange.Add { member=1 etcdserverpb.Member, max_learners=2 uint64 }
      MemberChange.Remove { id=1 uint64 }
@@ -316,7 +316,7 @@ const PEER_FORMAT: (&str, &str) = (
      HealthReply.Seen { id=1 uint64, is_connected=2 bool, connected_for_ms=3 uint64, matched_index=4 uint64 }
      HealthReply { last_index=1 uint64, peers=2 repeated HealthReply.Seen }
      LeasesRequest { renew=1 repeated int64, look=2 int64 }
-     LeasesReply.Renewed { ttl=1 int64, is_ending=2 bool }
+     LeasesReply.Renewed { ttl=1 int64, is_pending=2 bool }
      LeasesReply.Seen { ttl=1 int64, left_ms=2 uint64 }
      LeasesReply { renewed=1 repeated LeasesReply.Renewed, seen=2 LeasesReply.Seen }
      ForwardRequest { id=1 uint64, commands=2 bytes, count=3 uint64 }
@@ -333,7 +333,7 @@ const PEER_FORMAT: (&str, &str) = (
                   member=6 uint64, level=7 uint32 }
      HelloRequest { remembered=1 Remembered, applied=2 LogId }
      HelloReply { has=1 Remembered, known=2 repeated Remembered, leads_in=3 uint64, applied_term=4 uint64,
-                  applied=5 LogId, unfit_to_lead=6 bool, level=7 uint32 }
+                  applied=5 LogId, unfit_to_lead=6 bool, level=7 uint32, unreachable_leader=8 uint64 }
      HashRequest { revision=1 int64, differs=2 bool, applied=3 uint64 }
      HashReply { hash=1 uint32, compact_revision=2 int64 }
      MembersRequest { }

@@ -19,7 +19,7 @@ mod value;
 use std::{ffi::OsString, path::PathBuf, time::Duration};
 
 use crate::auto_compact::Retention;
-use crate::tls::Settings;
+use crate::tls::{Clients, Settings};
 use crate::{logging, resource, sweep, watch};
 
 pub(crate) use self::value::duration;
@@ -131,7 +131,7 @@ pub struct Config {
     pub services: resource::Network,
     /// Whether etcd's clients may not write what the resource API keeps, and strangers may not read it.
     pub guards_registry: bool,
-    /// Where other members connect.
+    /// Where other members connect. Empty if no peer flag is set.
     pub listen_peer_urls: Vec<ListenUrl>,
     /// TLS for clients: for the addresses above, and to ask other members how they are.
     pub client_tls: Option<Settings>,
@@ -139,8 +139,6 @@ pub struct Config {
     pub peer_tls: Option<Settings>,
     /// Whether a member's certificate must be for one of its addresses.
     pub checks_peer_names: bool,
-    /// Whether the node must listen there. A single member can do without it if the settings do not name an address.
-    pub must_listen_to_peers: bool,
     /// What clients are told to connect to.
     pub advertise_client_urls: Vec<String>,
     /// What peers are told to connect to; the member's id is made from it.
@@ -375,10 +373,16 @@ fn read_node(arguments: &[String], environment: &Environment) -> Result<Invocati
             Vec::new()
         };
     }
-    if arguments.is_empty() && values.changed().next().is_none() {
-        // Without any setting, serve the resource API, too. Users of etcd always pass some setting.
+    let mut deciding = CLIENT_URL_FLAGS
+        .iter()
+        .chain(&PEER_FLAGS)
+        .chain(&["initial-cluster-token", "listen-api-urls"]);
+    if !deciding.any(|flag| values.is_set(flag)) {
+        // A command line that replaces etcd has at least one of these flags.
         values.read_arguments(&[format!("--listen-api-urls={DEFAULT_API}")])?;
     }
+    // The variable also counts beside a config file, which may be shared with etcd.
+    values.read_own_variable("insecure-peers", environment)?;
     let mut config = Config::from_values(&values)?;
     config.notes.splice(0..0, notes);
     Ok(Invocation::Run(Box::new(config)))
@@ -450,7 +454,23 @@ fn auto_compaction(values: &Values) -> Result<Option<Retention>, ConfigError> {
     }
 }
 
-/// Where the resource API is served if there are no settings at all.
+/// etcd's flags for the addresses of clients and monitoring.
+const CLIENT_URL_FLAGS: [&str; 4] = [
+    "listen-client-urls",
+    "advertise-client-urls",
+    "listen-client-http-urls",
+    "listen-metrics-urls",
+];
+
+/// etcd's flags for peers. A node without any of them opens no peer port.
+const PEER_FLAGS: [&str; 4] = [
+    "listen-peer-urls",
+    "initial-advertise-peer-urls",
+    "initial-cluster",
+    "initial-cluster-state",
+];
+
+/// Where the Kubernetes API is served if none of etcd's URL and cluster flags is set.
 const DEFAULT_API: &str = "https://127.0.0.1:6443";
 
 /// How much history is kept if the resource API is served and the settings do not say how much.
@@ -520,7 +540,10 @@ impl Config {
             optional(values.text("api-cert-dir")).unwrap_or_else(|| data_dir.join("pki"));
         let listen_client_http_urls = listen_urls(values, "listen-client-http-urls")?;
         let listen_metrics_urls = listen_urls(values, "listen-metrics-urls")?;
-        let listen_peer_urls = urls(values, "listen-peer-urls", ListenUrl::parse_tcp)?;
+        let mut listen_peer_urls = Vec::new();
+        if PEER_FLAGS.iter().any(|flag| values.is_set(flag)) {
+            listen_peer_urls = urls(values, "listen-peer-urls", ListenUrl::parse_tcp)?;
+        }
         let advertise_client_urls = advertised_urls(values, "advertise-client-urls")?;
         let initial_advertise_peer_urls = advertised_urls(values, "initial-advertise-peer-urls")?;
 
@@ -549,6 +572,16 @@ impl Config {
         };
         let client_tls = clients.read(values, &data_dir, &protocol, &mut notes)?;
         let peer_tls = peers.read(values, &data_dir, &protocol, &mut notes)?;
+        if let Some(url) = unauthenticated(&listen_peer_urls, peer_tls.as_ref())
+            && has_api
+            && !values.boolean("insecure-peers")
+        {
+            return Err(ConfigError::Invalid(format!(
+                "the peer port {url} does not ask for a client certificate, so whoever reaches it could become cluster-admin of \
+                 the Kubernetes API. Use https with --peer-cert-file, --peer-key-file and --peer-trusted-ca-file; or, if only \
+                 members can reach that port, pass --insecure-peers (or set HOLDFAST_INSECURE_PEERS=true)"
+            )));
+        }
         Ok(Self {
             client_tls,
             peer_tls,
@@ -572,11 +605,6 @@ impl Config {
             advertise_client_urls,
             initial_advertise_peer_urls,
             listen_peer_urls,
-            must_listen_to_peers: values.is_set("listen-peer-urls")
-                || is_joining
-                || initial_cluster
-                    .iter()
-                    .any(|(name, _)| *name != name_of(values)),
             initial_cluster,
             is_joining,
             is_reconfig_strict: values.boolean("strict-reconfig-check"),
@@ -649,6 +677,11 @@ impl Config {
         })
     }
 
+    /// A peer address on which anybody can act as a member, if there is one.
+    pub(crate) fn unauthenticated_peer_url(&self) -> Option<&ListenUrl> {
+        unauthenticated(&self.listen_peer_urls, self.peer_tls.as_ref())
+    }
+
     /// The members that a new cluster begins with: names and addresses. Fails if the settings do not fit this member.
     pub fn initial_members(&self) -> Result<Vec<(String, Vec<String>)>, ConfigError> {
         if self.initial_cluster.is_empty() {
@@ -690,6 +723,12 @@ impl Config {
         }
         Ok(members)
     }
+}
+
+/// The first of these addresses that accepts a client without a certificate.
+fn unauthenticated<'a>(urls: &'a [ListenUrl], tls: Option<&Settings>) -> Option<&'a ListenUrl> {
+    let verifies = tls.is_some_and(|tls| tls.clients == Clients::Required);
+    urls.iter().find(|url| !(url.is_secure() && verifies))
 }
 
 impl MemoryBudget {
@@ -796,10 +835,6 @@ fn initial_cluster(values: &Values) -> Result<Vec<(String, String)>, ConfigError
         members.push((name.to_owned(), url.to_owned()));
     }
     Ok(members)
-}
-
-fn name_of(values: &Values) -> &str {
-    values.text("name")
 }
 
 fn invalid(values: &Values, flag: &str, message: &str) -> ConfigError {

@@ -170,7 +170,7 @@ pub enum DataDirError {
         reason: String,
     },
     /// The folder is a copy, and the operator has not confirmed that it is the newest one.
-    #[error("{}, the folder of member {member_id:x}, was copied here since the last start. If the original was still used after it was copied, acknowledged writes can be lost. If this is the newest copy, and the original will never be started again, start once more with --accept-copied-data={token}. If not, remove this member from the cluster (etcdctl member remove {member_id:x}), add it as a new one (etcdctl member add), and start it with an empty data folder and --initial-cluster-state=existing", path.display())]
+    #[error("{}, the folder of member {member_id:x}, was copied here since the last start. If the original was still used after it was copied, acknowledged writes can be lost. If this is the newest copy, and the original will never be started again, start once more with --accept-copied-data={token}. If not, remove this member from the cluster (etcdctl member remove {member_id:x}), add it as a new one (etcdctl member add), and start it with a new data folder and --initial-cluster-state=existing; keep this folder until you are sure that no data is missing", path.display())]
     Copied {
         /// The folder.
         path: PathBuf,
@@ -180,7 +180,7 @@ pub enum DataDirError {
         token: String,
     },
     /// A restore was cut short.
-    #[error("a restore of a snapshot into {} was not finished; run it again, or remove the folder", .0.display())]
+    #[error("a restore of a snapshot into {} was not finished; run it again", .0.display())]
     Unfinished(PathBuf),
     /// A recovery was cut short.
     #[error("a recovery of {} was not finished; run it again: holdfast recover --data-dir {}", .0.display(), .0.display())]

@@ -319,14 +319,7 @@ impl PrivateKey {
             Some(Method::Ecdsa(curve)) => {
                 let key = match &**label {
                     // The older form, which `openssl ecparam` writes. The library reads it only inside of the newer one.
-                    "EC PRIVATE KEY" => der(
-                        0x30,
-                        &[
-                            &der(0x02, &[&[0]]),
-                            curve.identifier,
-                            &der(0x04, &[contents]),
-                        ],
-                    ),
+                    "EC PRIVATE KEY" => pkcs8(curve.identifier, contents),
                     _ => contents.clone(),
                 };
                 let pair =
@@ -368,6 +361,21 @@ impl PrivateKey {
 
 fn blocks(pem: &[u8]) -> impl Iterator<Item = Pem> {
     Pem::iter_from_buffer(pem).map_while(Result::ok)
+}
+
+/// The private keys of a PEM file in PKCS#8 form. A SEC1 key is offered for each curve; only its own will parse.
+pub(crate) fn pkcs8_candidates(pem: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+    blocks(pem).flat_map(|Pem { label, contents }| match &*label {
+        "PRIVATE KEY" => vec![contents],
+        "RSA PRIVATE KEY" => vec![pkcs8(RSA, &contents)],
+        "EC PRIVATE KEY" => vec![pkcs8(P256, &contents), pkcs8(P384, &contents)],
+        _ => Vec::new(),
+    })
+}
+
+/// Wraps a PKCS#1 or SEC1 key.
+fn pkcs8(algorithm: &[u8], key: &[u8]) -> Vec<u8> {
+    der(0x30, &[&der(0x02, &[&[0]]), algorithm, &der(0x04, &[key])])
 }
 
 /// A value in DER.

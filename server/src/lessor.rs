@@ -12,6 +12,7 @@ use std::collections::{BinaryHeap, HashMap};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use proto::command::LeaseExpiry;
 use store::Leases;
 use store::leases::{LeaseChange, Term};
 
@@ -24,8 +25,11 @@ const AGAIN: Duration = Duration::from_secs(3);
 /// The outcome of a request to keep a lease alive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Renewal {
-    /// The lease has all its seconds again. `is_noted`: a checkpoint says less, so the log must be told first.
-    Renewed { ttl: i64, is_noted: bool },
+    /// The lease has all its seconds again.
+    Renewed { ttl: i64 },
+    /// The deadline has moved, but a new leader would go by a checkpoint that says less. The caller should ask again once
+    /// [`Lessor::checkpoints_to_clear`] has been carried out.
+    Checkpointed,
     /// There is no such lease in the applied state.
     Unknown,
     /// The lease may be over. The caller should ask again soon.
@@ -59,17 +63,22 @@ struct Leading {
 
 struct Held {
     ttl: i64,
+    generation: u64,
     deadline: Duration,
     /// Its end is on its way through the log.
     is_ending: bool,
     /// The log has, or will soon have, a checkpoint that leaves the lease less than its whole time.
     is_noted: bool,
+    /// When the command that clears that checkpoint was last proposed, until it is applied.
+    clearing_since: Option<Duration>,
 }
 
 impl Leading {
     fn hold(&mut self, id: i64, term: Term, deadline: Duration, now: Duration) {
         let held = Held {
             ttl: term.ttl,
+            generation: term.generation,
+            clearing_since: None,
             deadline,
             is_ending: false,
             is_noted: term.remaining > 0,
@@ -155,6 +164,9 @@ impl Lessor {
                 LeaseChange::Noted { id, term } => {
                     if let Some(held) = leading.held.get_mut(&id) {
                         held.is_noted = term.remaining > 0;
+                        if !held.is_noted {
+                            held.clearing_since = None;
+                        }
                     }
                 }
             }
@@ -180,12 +192,31 @@ impl Lessor {
             Some(held) if held.is_ending => Renewal::Ending,
             Some(held) => {
                 held.deadline = held.deadline.max(now + seconds(held.ttl));
-                Renewal::Renewed {
-                    ttl: held.ttl,
-                    is_noted: held.is_noted,
+                if held.is_noted {
+                    return Renewal::Checkpointed;
                 }
+                Renewal::Renewed { ttl: held.ttl }
             }
         }
+    }
+
+    /// Those of these leases whose checkpoint must be cleared, unless a command for that was proposed a moment ago.
+    pub(crate) fn checkpoints_to_clear(&self, ids: &[i64], now: Duration) -> Vec<i64> {
+        let mut state = self.state.lock();
+        let Some(leading) = &mut state.leading else {
+            return Vec::new();
+        };
+        let is_due = |id: &i64| match leading.held.get_mut(id) {
+            Some(held)
+                if held.is_noted
+                    && held.clearing_since.is_none_or(|since| now >= since + AGAIN) =>
+            {
+                held.clearing_since = Some(now);
+                true
+            }
+            _ => false,
+        };
+        ids.iter().copied().filter(is_due).collect()
     }
 
     /// The time that is left of a lease; none if this member does not know it.
@@ -205,8 +236,8 @@ impl Lessor {
         Some(all.into_iter().map(|(_, id)| id).collect())
     }
 
-    /// At most `limit` leases that are over now, and the term for the commands that end them. They count as ending.
-    pub(crate) fn over(&self, now: Duration, limit: usize) -> Option<(u64, Vec<i64>)> {
+    /// The commands that end at most `limit` leases that are over now. These leases count as ending.
+    pub(crate) fn over(&self, now: Duration, limit: usize) -> Option<Vec<LeaseExpiry>> {
         let mut state = self.state.lock();
         let leading = state.leading.as_mut()?;
         let mut over = Vec::new();
@@ -224,10 +255,14 @@ impl Lessor {
                 continue;
             }
             held.is_ending = true;
-            over.push(id);
+            over.push(LeaseExpiry {
+                id,
+                term: leading.term,
+                generation: held.generation,
+            });
             leading.due.push(Reverse((now + AGAIN, id)));
         }
-        Some((leading.term, over))
+        Some(over)
     }
 
     /// At most `limit` checkpoints that are due, as ids and seconds left, and the term for the command to note them.
@@ -253,7 +288,7 @@ impl Lessor {
             let left = i64::try_from(left.as_secs())
                 .unwrap_or(i64::MAX)
                 .saturating_add(1);
-            if !held.is_ending && left < held.ttl {
+            if !held.is_ending && held.clearing_since.is_none() && left < held.ttl {
                 held.is_noted = true;
                 noted.push((id, left));
             }
@@ -280,7 +315,10 @@ mod tests {
     }
 
     fn granted(id: i64, ttl: i64) -> LeaseChange {
-        let term = Term { ttl, remaining: 0 };
+        let term = Term {
+            ttl,
+            ..Term::default()
+        };
         LeaseChange::Granted { id, term }
     }
 
@@ -315,14 +353,17 @@ mod tests {
     }
 
     fn renewed(ttl: i64) -> Renewal {
-        let is_noted = false;
-        Renewal::Renewed { ttl, is_noted }
+        Renewal::Renewed { ttl }
     }
 
     fn over(lessor: &Lessor, now: u64) -> Vec<i64> {
-        let (term, over) = lessor.over(at(now), 100).unwrap();
-        assert_eq!(term, 7);
-        over
+        over_at_most(lessor, now, 100)
+    }
+
+    fn over_at_most(lessor: &Lessor, now: u64, limit: usize) -> Vec<i64> {
+        let over = lessor.over(at(now), limit).unwrap();
+        assert!(over.iter().all(|expiry| expiry.term == 7));
+        over.iter().map(|expiry| expiry.id).collect()
     }
 
     #[test]
@@ -374,9 +415,9 @@ mod tests {
     fn the_number_of_leases_that_end_at_once_is_limited() {
         let leases: Vec<_> = (1..=10).map(|id| (id, 5)).collect();
         let lessor = leading(&leases);
-        assert_eq!(lessor.over(at(6), 4).unwrap().1, [1, 2, 3, 4]);
-        assert_eq!(lessor.over(at(6), 100).unwrap().1, [5, 6, 7, 8, 9, 10]);
-        assert!(lessor.over(at(6), 100).unwrap().1.is_empty());
+        assert_eq!(over_at_most(&lessor, 6, 4), [1, 2, 3, 4]);
+        assert_eq!(over(&lessor, 6), [5, 6, 7, 8, 9, 10]);
+        assert!(over(&lessor, 6).is_empty());
     }
 
     #[test]
@@ -384,11 +425,15 @@ mod tests {
         let lessor = leading(&[(1, 1_000), (2, 300)]);
         assert!(lessor.checkpoints(at(299), 9).unwrap().1.is_empty());
         assert_eq!(lessor.checkpoints(at(400), 9).unwrap().1, [(1, 601)]);
-        let is_noted = true;
         // True as soon as the checkpoint is on its way to the log.
         let ttl = 1_000;
-        assert_eq!(lessor.renew(1, at(401)), Renewal::Renewed { ttl, is_noted });
-        let term = Term { ttl, remaining: 0 };
+        assert_eq!(lessor.renew(1, at(401)), Renewal::Checkpointed);
+        assert_eq!(lessor.checkpoints_to_clear(&[1, 2], at(401)), [1]);
+        assert!(lessor.checkpoints_to_clear(&[1, 2], at(402)).is_empty());
+        let term = Term {
+            ttl,
+            ..Term::default()
+        };
         lessor.changed(&[LeaseChange::Noted { id: 1, term }], at(402));
         assert_eq!(lessor.renew(1, at(403)), renewed(1_000));
         assert_eq!(lessor.checkpoints(at(700), 9).unwrap().1, [(1, 704)]);

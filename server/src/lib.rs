@@ -4,6 +4,7 @@
 //! RocksDB, and only `etcd/error.rs` holds etcd's error texts.
 
 pub mod admission;
+pub mod api_marker;
 pub mod auto_compact;
 #[cfg(test)]
 #[path = "../tests/node/certificates.rs"]

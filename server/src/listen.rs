@@ -76,9 +76,9 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// How long a connection that must make room may take to finish its requests.
 const FAREWELL: Duration = Duration::from_secs(2);
 
-/// How long an HTTP/1.1 connection that must make room may take to finish a request that has arrived only in part. An
-/// HTTP/2 client is told first, and gets more time.
-const LAST_REQUEST: Duration = Duration::from_millis(5);
+/// How long an idle connection that must make room may take to close. An HTTP/2 client gets a GOAWAY, but one that ignores
+/// it must not keep new clients waiting.
+const EVICTION_GRACE: Duration = Duration::from_millis(5);
 
 /// When to look again at a connection that has sent only a part of the preface: first soon, and then after twice as
 /// long each time, up to the second duration. Somebody who sends no more must cost next to nothing.
@@ -518,12 +518,7 @@ async fn serve(
                     .keep_alive_timeout(options.keepalive_timeout)
                     .auto_date_header(false)
                     .serve_connection(TokioIo::new(stream), service);
-                until(
-                    ending,
-                    served,
-                    |served| served.graceful_shutdown(),
-                    FAREWELL,
-                )
+                until(ending, served, |served| served.graceful_shutdown())
             };
             Gathering::run(stream, work).await?
         }
@@ -533,13 +528,7 @@ async fn serve(
                 .header_read_timeout(HEADER_TIMEOUT)
                 .max_buf_size(MAX_HEADERS as usize)
                 .serve_connection(TokioIo::new(stream), service);
-            until(
-                ending,
-                served,
-                |served| served.graceful_shutdown(),
-                LAST_REQUEST,
-            )
-            .await
+            until(ending, served, |served| served.graceful_shutdown()).await
         }
     }
 }
@@ -552,12 +541,11 @@ fn too_many() -> Response<Body> {
 }
 
 /// Serves a connection until it ends, or until it is asked to finish. If the reason is that another one needs its
-/// place, `ending` returns the connection's usage, and an unfinished request gets no more time than `last`.
+/// place, `ending` returns the connection's usage, and only a request that has begun gets time to finish.
 async fn until<C: Future<Output = hyper::Result<()>>>(
     ending: impl Future<Output = Option<&Usage>>,
     served: C,
     finish: impl FnOnce(Pin<&mut C>),
-    last: Duration,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     let mut served = pin!(served);
     let usage = tokio::select! {
@@ -572,7 +560,7 @@ async fn until<C: Future<Output = hyper::Result<()>>>(
     let Some(usage) = usage else {
         return Ok(served.await?);
     };
-    match tokio::time::timeout(last, served.as_mut()).await {
+    match tokio::time::timeout(EVICTION_GRACE, served.as_mut()).await {
         Err(_) if usage.is_busy() => Ok(tokio::time::timeout(FAREWELL, served).await??),
         ended => Ok(ended??),
     }
@@ -652,6 +640,20 @@ mod tests {
     }
 
     const REQUEST: &[u8] = b"GET / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
+
+    #[tokio::test]
+    async fn an_idle_connection_that_ignores_its_eviction_gets_less_time_than_a_busy_one() {
+        let places = Places::new(10, 1);
+        let place = places.take(places.room().await, (Ipv4Addr::LOCALHOST, 1).into(), 0);
+        let place = place.unwrap();
+        let evicted = std::future::ready(Some(&*place.usage));
+        // Timers fire in the order of their deadlines, however busy the machine is.
+        tokio::select! {
+            biased;
+            closed = until(evicted, std::future::pending(), |_| ()) => drop(closed.unwrap_err()),
+            () = tokio::time::sleep(FAREWELL / 2) => panic!("it keeps the next client waiting"),
+        }
+    }
 
     #[tokio::test]
     async fn one_port_serves_connections_with_and_without_tls() {

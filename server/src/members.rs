@@ -1,7 +1,5 @@
 //! Publishes a member's own line in the table of members, at the start and when it has changed.
 
-use proto::command::MemberChange;
-use proto::command::command::Op;
 use proto::command::member_change::{Bootstrap, Change, Publish};
 use proto::etcd::etcdserverpb::Member;
 use store::Members;
@@ -19,11 +17,11 @@ pub async fn publish(
     own: Member,
 ) -> Result<(), CallError> {
     if let Some(change) = first(&node.reader().view().members, initial_members) {
-        propose(node, call, change).await?;
+        node.change_members(call, change).await?;
     }
     let change = attributes(&node.reader().view().members, own);
     match change {
-        Some(change) => propose(node, call, change).await,
+        Some(change) => node.change_members(call, change).await.map(drop),
         None => Ok(()),
     }
 }
@@ -45,13 +43,6 @@ fn attributes(members: &Members, own: Member) -> Option<Change> {
         name: own.name,
         client_urls: own.client_urls,
     }))
-}
-
-async fn propose(node: &Node, call: &Call, change: Change) -> Result<(), CallError> {
-    let change = MemberChange {
-        change: Some(change),
-    };
-    node.propose(call, Op::MemberChange(change)).await.map(drop)
 }
 
 #[cfg(test)]

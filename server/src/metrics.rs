@@ -39,6 +39,8 @@ pub struct Metrics {
     api_requests: IntCounterVec,
     api_durations: HistogramVec,
 
+    /// The most stored bytes of large objects that writes have held decoded at the same time.
+    pub api_decoded_peak_bytes: IntGauge,
     /// How long the log's syncs take.
     pub wal_fsync: Histogram,
     /// How long the writing of an applied batch to the engine takes.
@@ -124,6 +126,8 @@ pub struct Metrics {
     pub leases_renewed: IntCounter,
     /// Leases that this member found to be over while it led.
     pub leases_expired: IntCounter,
+    /// Scans of a long lock or election queue, which run outside the connection threads.
+    pub lock_queue_scans: IntCounter,
 
     /// Open watch streams.
     pub watch_streams: IntGauge,
@@ -197,6 +201,10 @@ impl Metrics {
                 "apiserver_request_total",
                 "Requests of the resource API, by what they ask for and by the code of the answer.",
                 &["verb", "group", "resource", "subresource", "code"],
+            ),
+            api_decoded_peak_bytes: new.gauge(
+                "holdfast_api_decoded_peak_bytes",
+                "The most stored bytes of large objects that writes have held decoded at the same time.",
             ),
             api_durations: new.histograms(
                 "apiserver_request_duration_seconds",
@@ -352,6 +360,10 @@ impl Metrics {
             leases_expired: new.counter(
                 "etcd_debugging_server_lease_expired_total",
                 "Leases that this member found to be expired while it led.",
+            ),
+            lock_queue_scans: new.counter(
+                "holdfast_lock_queue_scans_total",
+                "Scans of a long lock or election queue, which run outside the connection threads.",
             ),
             watch_streams: new.gauge(
                 "etcd_debugging_mvcc_watch_stream_total",

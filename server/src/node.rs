@@ -9,8 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use proto::command::Command;
 use proto::command::command::Op;
+use proto::command::member_change::Change;
+use proto::command::{Command, MemberChange};
 use proto::etcd::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcd::etcdserverpb::{AlarmRequest, AlarmType, RangeRequest, ResponseHeader};
 use store::auth::{Asked, Caller as Known, Denial};
@@ -199,8 +200,9 @@ pub struct SeenByLeader {
 pub enum Renewed {
     /// Its seconds to live from now on; 0 if there is no such lease.
     Ttl(i64),
-    /// The lease may be over. The caller should ask again.
-    Ending,
+    /// The outcome depends on a command that is not applied yet: the lease's expiry, or the clearing of its checkpoint.
+    /// The caller should ask again.
+    Pending,
 }
 
 /// What is left of a lease.
@@ -223,6 +225,11 @@ pub(crate) trait Control: Send + Sync {
 
     /// Asks the leader what is left of a lease.
     fn lease_left(&self, id: i64) -> BoxFuture<Result<Option<LeaseLeft>, CallError>>;
+
+    /// Waits until a removed member has lost its vote.
+    fn wait_until_demoted(&self, _id: u64, _until: Duration) -> BoxFuture<Result<(), CallError>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
 
     fn shutdown(&self) -> BoxFuture<()>;
     fn move_leader(&self, to: u64) -> BoxFuture<Result<(), MoveError>>;
@@ -349,6 +356,24 @@ impl Node {
         }
     }
 
+    /// Changes the table of members, and returns it. A removal returns only once the quorum has shrunk: the operator may
+    /// switch the removed machine off right after that.
+    pub async fn change_members(&self, call: &Call, change: Change) -> Result<Answer, CallError> {
+        let until = self.inner.core.clock.now() + call.timeout;
+        let removed = match &change {
+            Change::Remove(remove) => Some(remove.id),
+            _ => None,
+        };
+        let change = Some(change);
+        let answer = self
+            .propose(call, Op::MemberChange(MemberChange { change }))
+            .await?;
+        if let Some(id) = removed {
+            self.inner.control.wait_until_demoted(id, until).await?;
+        }
+        Ok(answer)
+    }
+
     /// Raises the alarm that stops all writes of the cluster until an operator has made room.
     async fn raise_no_space(&self, timeout: Duration) {
         let core = &self.inner.core;
@@ -414,7 +439,12 @@ impl Node {
     /// Asks the leader to keep leases alive. Returns the outcome for each, in their order. Harmless to repeat.
     pub async fn keep_alive(&self, call: &Call, ids: Vec<i64>) -> Result<Vec<Renewed>, CallError> {
         let core = &self.inner.core;
-        let until = core.clock.now() + call.timeout;
+        let now = core.clock.now();
+        // On the leader the deadlines move at once: the leases must not run out while an earlier round is stalled.
+        for &id in &ids {
+            core.lessor.renew(id, now);
+        }
+        let until = now + call.timeout;
         core.renewals.submit(ids, until)?.await
     }
 

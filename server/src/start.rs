@@ -27,6 +27,7 @@ use store::log::{Log, LogError, LogOptions};
 use store::{Machine, StateEngine, StoreError};
 
 use crate::admission::Admission;
+use crate::api_marker::{self, Enforcement};
 use crate::channel::Dialer;
 use crate::config::{Config, ConfigError, ListenUrl};
 use crate::data_dir::{DataDirError, Identity};
@@ -90,10 +91,7 @@ pub enum StartError {
     #[error("cannot use the certificates that the flags name")]
     Tls(#[source] io::Error),
     /// The certificates of the resource API cannot be read or made.
-    #[error(
-        "cannot use the certificates in {folder} (if a file is damaged, remove it, and the next start makes a new one; \
-         or choose another folder with --api-cert-dir)"
-    )]
+    #[error("cannot use the certificates in {folder} (--api-cert-dir)")]
     Certificates {
         /// Their folder.
         folder: String,
@@ -106,6 +104,11 @@ pub enum StartError {
     /// No member of the cluster to join knows this one.
     #[error("cannot join the cluster: {0}")]
     Join(String),
+    /// The other members could not reach this one.
+    #[error(
+        "this member belongs to a cluster of several members, but has no peer port; start it with --listen-peer-urls"
+    )]
+    NoPeerPort,
     /// An address cannot be bound.
     #[error("cannot listen on {url}{}", hint(.source))]
     Listen {
@@ -242,7 +245,7 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
         bind(&config.listen_api_urls)?,
     ];
     name_port(&mut config.advertise_client_urls, &sockets[CLIENTS]);
-    let peer_sockets = peers::bind_peers(&config)?;
+    let peer_sockets = bind(&config.listen_peer_urls)?;
     let client_tls = certificates::open(config.client_tls.clone())?;
     let peer_tls = certificates::open(config.peer_tls.clone())?;
     let to_peers = Dialer::new(peer_tls.clone());
@@ -364,8 +367,10 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
             authorities,
         },
     ));
+    if !config.listen_api_urls.is_empty() || api_marker::is_set(&node.reader().view()) {
+        certificates::log_protection(&config);
+    }
     if !config.listen_api_urls.is_empty() {
-        certificates::tell_of_doors(&config);
         // Read the schemas here, and not on a thread that serves connections.
         machinery::kind::Kinds::builtin();
         shards.handles()[0].spawn(resource::look_after(api.clone()));
@@ -481,6 +486,10 @@ fn start_node(
     };
     let mut machine = Machine::open(engine, options).map_err(store_error)?;
     machine.answer_only(member_id, home.boot);
+    let members = machine.reader().view().members.clone();
+    if config.listen_peer_urls.is_empty() && members.iter().any(|member| member.id != member_id) {
+        return Err(StartError::NoPeerPort);
+    }
     tracing::info!(
         took_ms = millis(began),
         keys = machine.reader().view().index.len(),
@@ -663,7 +672,12 @@ fn service_options(config: &Config, member_id: u64, borrows_tls: bool) -> etcd::
         max_learners: config.max_learners,
         min_lease_ttl: min_lease_ttl(config.election_timeout),
         borrows_tls,
-        guards_objects: config.guards_registry && !config.listen_api_urls.is_empty(),
+        guard: match (config.guards_registry, config.listen_api_urls.is_empty()) {
+            (false, _) => Enforcement::Never,
+            (true, true) => Enforcement::IfMarked,
+            (true, false) => Enforcement::Always,
+        },
+        has_peer_port: !config.listen_peer_urls.is_empty(),
     }
 }
 

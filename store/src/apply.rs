@@ -619,7 +619,7 @@ fn apply_commands(
         }
         let op = command.op.as_ref();
         let op = op.expect("unknown commands were rejected before");
-        let outcome = apply_command(writer, id.term, caller_of(command), op)?;
+        let outcome = apply_command(writer, id, caller_of(command), op)?;
         writer.finish_command();
         let &Command {
             member,
@@ -650,7 +650,7 @@ fn caller_of(command: &Command) -> Caller<'_> {
 
 fn apply_command(
     writer: &mut Writer<'_>,
-    term: u64,
+    LogId { term, index }: LogId,
     caller: Caller<'_>,
     op: &Op,
 ) -> Result<Result<Answer, Refusal>, StoreError> {
@@ -679,7 +679,7 @@ fn apply_command(
             let change = change.as_ref();
             writer.member(change.expect("unknown commands were rejected before"))
         }
-        Op::LeaseGrant(request) => writer.lease_grant(request).map(Answer::LeaseGrant),
+        Op::LeaseGrant(request) => writer.lease_grant(request, index).map(Answer::LeaseGrant),
         Op::LeaseRevoke(request) => writer.lease_end(request.id).map(Answer::LeaseRevoke),
         Op::LeaseCheckpoints(request) => {
             if request.term != term {
@@ -692,7 +692,7 @@ fn apply_command(
             if expiry.term != term && !mutant::is_on(Mutant::LeaseExpiredByAnybody) {
                 return Ok(Err(Refusal::LeaderGone));
             }
-            writer.lease_end(expiry.id).map(Answer::LeaseRevoke)
+            writer.lease_expire(expiry).map(Answer::LeaseRevoke)
         }
         Op::AuthChange(AuthChange { change }) => {
             let change = change.as_ref();

@@ -28,8 +28,8 @@ pub enum StoreError {
     },
     /// Stored bytes are not what was written.
     #[error(
-        "the state database is damaged{}: {detail}; restore from a snapshot, or remove this member from \
-         the cluster and add it again with an empty data folder",
+        "the state database is damaged{}: {detail}; keep this data folder, and either restore from a snapshot, \
+         or replace this member with one in a new folder",
         in_file(.file)
     )]
     Corrupt {

@@ -20,12 +20,14 @@ type Seconds = i64;
 pub const MAX_TTL: Seconds = 9_000_000_000;
 
 /// How long a lease lives.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Term {
     /// The time to live, as granted.
     pub ttl: Seconds,
     /// What was left at the last checkpoint; 0 if there was none since the lease was last kept alive.
     pub remaining: Seconds,
+    /// Tells the grants of one id apart: the index of the entry that granted it, or 0 before [`crate::level::LEASE_GENERATIONS`].
+    pub generation: u64,
 }
 
 impl Term {

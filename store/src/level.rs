@@ -21,8 +21,11 @@ pub const USERS: u32 = 6;
 /// From this level on, versions of keys carry the name of the user who made the change.
 pub const AUTHORS: u32 = 7;
 
+/// From this level on, leases have a generation, and an expiry ends only the lease of its generation.
+pub const LEASE_GENERATIONS: u32 = 8;
+
 /// The newest level of this version. It rises with each addition to the log or the database.
-pub const FEATURE_LEVEL: u32 = AUTHORS;
+pub const FEATURE_LEVEL: u32 = LEASE_GENERATIONS;
 
 /// That of the next version, as tests have it: it knows one more command, [`Op::NextPut`].
 pub const NEXT: u32 = FEATURE_LEVEL + 1;

@@ -92,6 +92,7 @@ impl Start for Server {
             own.push(format!(
                 "--listen-api-urls=http://{api},https://{encrypted}"
             ));
+            own.push("--insecure-peers".to_owned());
         }
         if side.kind == Kind::Etcd {
             own.push(format!("--initial-advertise-peer-urls=http://{peer}"));

@@ -1,6 +1,5 @@
 //! The processes of members: started, serving, stopped, crashed, paused.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,11 +10,15 @@ use server::node::Node;
 use server::peer::Inbound;
 use server::peer::greeting::{Greeter, Starts};
 use server::peer::memory::Memory;
+use server::raft::Beginning;
 use store::level;
 
 use super::checks::Seen;
 use super::faults::Death;
-use super::{CLIENTS, Event, Life, Place, Running, STOP, World, tenants, violation, watcher};
+use super::{
+    CLIENTS, Event, Life, Place, Role, Running, STOP, World, is_removal, tenants, violation,
+    watcher,
+};
 use crate::ledger::Violation;
 use crate::sim::Group;
 use crate::sim_node::clients::{self, Client};
@@ -55,6 +58,10 @@ impl World {
                 self.crash(place, Death::PowerLoss)?;
                 self.start_later(place);
                 Ok(())
+            }
+            Some(reason) if self.places[place].role == Role::Leaving && is_removal(&reason) => {
+                self.places[place].role = Role::Gone;
+                self.crash(place, Death::Kill)
             }
             Some(reason) => violation(format!("a member stopped by itself: {reason}")),
             None => Ok(()),
@@ -131,11 +138,18 @@ impl World {
         let quarantined = Arc::clone(&place.quarantined);
         let (log_options, store_options, mut settings) =
             sim_node::sizes(&mut self.rng, place.id, place.boots);
-        // Keep all of the log: a member that is behind a purged log would need a snapshot.
-        settings.keep_log_bytes = u64::MAX;
+        if self.purges_log {
+            settings.keep_log_bytes /= 16;
+            settings.flush_log_bytes /= 16;
+        } else {
+            settings.keep_log_bytes = u64::MAX;
+        }
         let parts = sim_node::Parts {
             member: place.id,
-            voters: self.ids.iter().copied().collect::<BTreeSet<u64>>(),
+            beginning: place
+                .founders
+                .clone()
+                .map_or(Beginning::Join, Beginning::New),
             disk: machinery::disk(place.disk.clone(), None, &Arc::<Syncs>::default()),
             engine: Arc::clone(&place.engine),
             log_options,

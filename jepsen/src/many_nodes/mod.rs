@@ -17,6 +17,8 @@
 //!   one that wanders from member to member;
 //! - a lease lives as long as clients were told, and does not come back once a client was told that it is over.
 //!
+//! In half of the runs the logs are purged, so that a member that was away needs a snapshot.
+//!
 //! In a third of the runs the cluster is upgraded meanwhile: from its second life on, each member is of the next version,
 //! which writes a command that the present one does not know.
 //!
@@ -27,7 +29,7 @@
 //!
 //! `faults` chooses what goes wrong, `striking` does it, `lives` has the members' processes, `ending` the end.
 //! `old_folders` has runs of their own, in which a member loses its data folder or gets an old one back; so has
-//! `stale_leader`.
+//! `stale_leader`, and `membership`, in which members are added and removed.
 //!
 //! A run is a function of its [`Plan`]: [`run`] with an equal plan ends with an equal [`Report`], trace included.
 //! `jepsen/tests/simulation/many_nodes.rs` says how it is run.
@@ -36,6 +38,7 @@ mod checks;
 mod ending;
 mod faults;
 mod lives;
+pub mod membership;
 pub mod old_folders;
 mod report;
 pub mod stale_leader;
@@ -103,6 +106,9 @@ enum Event {
 /// One member: what outlives its process, and the process if there is one.
 struct Place {
     id: u64,
+    role: Role,
+    /// The members with which it founds the cluster; `None` if it joins later.
+    founders: Option<BTreeSet<u64>>,
     disk: SimFs,
     engine: Arc<MemoryEngine>,
     /// What it remembers of the others.
@@ -125,6 +131,38 @@ struct Place {
     /// The last revision that its watcher saw.
     watched: Arc<AtomicI64>,
     life: Option<Life>,
+}
+
+impl Place {
+    fn new(id: u64, founders: Option<BTreeSet<u64>>, rng: &mut SimRng) -> Place {
+        Place {
+            id,
+            role: Role::Member,
+            founders,
+            disk: SimFs::new(rng.next_u64()),
+            engine: Arc::new(MemoryEngine::new()),
+            memory: SimFs::new(rng.next_u64()),
+            starts: BTreeSet::new(),
+            quarantined: Arc::default(),
+            has_old_folder: false,
+            ahead: Arc::default(),
+            tasks: Tasks::default(),
+            boots: 0,
+            newest_level: store::FEATURE_LEVEL,
+            shown: Arc::new(AtomicI64::new(1)),
+            watched: Arc::new(AtomicI64::new(1)),
+            life: None,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Role {
+    Member,
+    /// Its removal was requested, so it may stop by itself.
+    Leaving,
+    /// It was removed, and is not started again.
+    Gone,
 }
 
 struct Life {
@@ -162,6 +200,8 @@ struct World {
     clients: Arc<AtomicUsize>,
     /// Acknowledged writes are lost on purpose: only what members notice is still checked.
     is_lossy: bool,
+    /// Members purge their logs, so one that is behind may need a snapshot.
+    purges_log: bool,
     /// Members start again as the next version.
     is_upgraded: bool,
     /// Whether faults still happen.
@@ -175,6 +215,7 @@ struct World {
 pub fn run(plan: Plan) -> Result<Report, Violation> {
     let mut world = World::new(plan, None);
     world.is_upgraded = plan.seed.is_multiple_of(3);
+    world.purges_log = plan.seed.is_multiple_of(2);
     world.run()
 }
 
@@ -195,6 +236,11 @@ pub fn run_with_refusals(plan: Plan) -> Result<(), Violation> {
     world.pass(Duration::from_secs(2))
 }
 
+/// Whether a member stopped because it has learned that it was removed.
+fn is_removal(reason: &str) -> bool {
+    reason.contains("was removed from the cluster")
+}
+
 fn violation<T>(text: String) -> Result<T, Violation> {
     Err(Violation(text))
 }
@@ -211,22 +257,7 @@ impl World {
         let ids: Vec<u64> = (0..members.unwrap_or(count))
             .map(|nth| 0xa1 + nth)
             .collect();
-        let place = |&id: &u64| Place {
-            id,
-            disk: SimFs::new(rng.next_u64()),
-            engine: Arc::new(MemoryEngine::new()),
-            memory: SimFs::new(rng.next_u64()),
-            starts: BTreeSet::new(),
-            quarantined: Arc::default(),
-            has_old_folder: false,
-            ahead: Arc::default(),
-            tasks: Tasks::default(),
-            boots: 0,
-            newest_level: store::FEATURE_LEVEL,
-            shown: Arc::new(AtomicI64::new(1)),
-            watched: Arc::new(AtomicI64::new(1)),
-            life: None,
-        };
+        let place = |&id: &u64| Place::new(id, Some(ids.iter().copied().collect()), &mut rng);
         let places = ids.iter().map(place).collect();
         World {
             network: Network::new(simulation.rng(), KEEP_ALIVE),
@@ -246,6 +277,7 @@ impl World {
             next_group: 1,
             clients: Arc::default(),
             is_lossy: false,
+            purges_log: false,
             is_upgraded: false,
             is_troubled: true,
             is_told: plan.is_told,
@@ -304,6 +336,7 @@ impl World {
         self.quiet()?;
         self.compare()?;
         self.coverage.terms = self.checks.terms();
+        self.coverage.snapshots = self.network.snapshots_installed();
         self.coverage.states = self.checks.states();
         self.coverage.leases_kept = self.leases.kept.load(Ordering::Relaxed);
         self.coverage.leases_over = self.leases.over.load(Ordering::Relaxed);
@@ -384,6 +417,7 @@ impl World {
                 id,
                 life: Some(life),
                 has_old_folder,
+                role,
                 ..
             } = &mut self.places[place]
             else {
@@ -404,6 +438,10 @@ impl World {
                 Some(Err(error)) if life.has_bad_disk && error.may_be_the_disk() => {
                     self.crash(place, Death::PowerLoss)?;
                     self.start_later(place);
+                    continue;
+                }
+                Some(Err(error)) if *role == Role::Leaving && is_removal(&error.to_string()) => {
+                    *role = Role::Gone;
                     continue;
                 }
                 Some(Err(error)) => {
@@ -465,9 +503,10 @@ impl World {
         Ok(())
     }
 
-    /// Whether a member is not quarantined.
+    /// Whether a member is neither quarantined nor gone.
     fn takes_part(&self, place: usize) -> bool {
-        self.places[place].quarantined.lock().is_none()
+        let place = &self.places[place];
+        place.role != Role::Gone && place.quarantined.lock().is_none()
     }
 
     /// The place of the member that leads, if one says so.

@@ -58,6 +58,14 @@ pub struct Coverage {
     pub storms: u64,
     /// Members that started as the next version.
     pub upgrades: u64,
+    /// Snapshots that members installed.
+    pub snapshots: u64,
+    /// Members that were added.
+    pub members_added: u64,
+    /// Members that were removed.
+    pub members_removed: u64,
+    /// Removed members that were switched off in the step in which their removal was acknowledged.
+    pub removed_switched_off: u64,
     /// Answers that a lease lives.
     pub leases_kept: u64,
     /// Answers that a lease is over.
@@ -71,7 +79,7 @@ pub struct Coverage {
 impl Coverage {
     /// The figures with their names.
     #[must_use]
-    pub fn figures(&self) -> [(&'static str, u64); 18] {
+    pub fn figures(&self) -> [(&'static str, u64); 22] {
         [
             ("power losses", self.power_losses),
             ("power cuts", self.power_cuts),
@@ -87,6 +95,10 @@ impl Coverage {
             ("lasting partitions", self.lasting_partitions),
             ("storms", self.storms),
             ("upgrades", self.upgrades),
+            ("snapshots", self.snapshots),
+            ("members added", self.members_added),
+            ("members removed", self.members_removed),
+            ("members switched off", self.removed_switched_off),
             ("leases kept alive", self.leases_kept),
             ("leases over", self.leases_over),
             ("terms", self.terms),

@@ -20,20 +20,26 @@ const SLOW_APPLY: u64 = 100;
 
 /// Pauses the leader so many times, until the others have let a lease end. When it goes on, it still believes that it leads.
 pub fn paused(plan: Plan, times: usize) -> Result<(), Violation> {
-    repeat(plan, times, World::pause_the_leader)
+    repeat(plan, 3, times, World::pause_the_leader)
 }
 
 /// Revokes so many leases through a follower that applies its log sooner than the leader.
 pub fn slow(plan: Plan, times: usize) -> Result<(), Violation> {
-    repeat(plan, times, World::overtake_the_leader)
+    repeat(plan, 3, times, World::overtake_the_leader)
+}
+
+/// Keeps a short lease alive while the checkpoint of a long one cannot be cleared, because the disk has stalled.
+pub fn stalled_checkpoint(plan: Plan) -> Result<(), Violation> {
+    repeat(plan, 1, 1, World::stall_a_checkpoint)
 }
 
 fn repeat(
     plan: Plan,
+    members: u64,
     times: usize,
     round: fn(&mut World, usize) -> Result<(), Violation>,
 ) -> Result<(), Violation> {
-    let mut world = World::new(plan, Some(3));
+    let mut world = World::new(plan, Some(members));
     world.heal()?;
     world.recover()?;
     world.quiet()?;
@@ -47,6 +53,41 @@ fn repeat(
 }
 
 impl World {
+    fn stall_a_checkpoint(&mut self, leader: usize) -> Result<(), Violation> {
+        let (long, short) = (self.leases.new_id(), self.leases.new_id());
+        self.ask(leader, async move |node, call, leases| {
+            tenants::grant(&node, &call, &leases, long, 1_000).await
+        });
+        // The first checkpoint comes after five minutes.
+        self.pass(Duration::from_secs(302))?;
+        self.ask(leader, async move |node, call, leases| {
+            tenants::grant(&node, &call, &leases, short, 2).await
+        });
+        self.pass(Duration::from_millis(200))?;
+        self.places[leader].tasks.slow_down(60_000, 0);
+        self.ask(leader, async move |node, _, _| {
+            drop(node.keep_alive(&Call::new(PAUSE), vec![long]).await);
+            Ok(())
+        });
+        for _ in 0..3 {
+            self.pass(Duration::from_millis(100))?;
+            self.ask(leader, async move |node, _, _| {
+                let kept = node
+                    .keep_alive(&Call::new(Duration::from_millis(50)), vec![short])
+                    .await;
+                match kept.as_deref() {
+                    Ok([Renewed::Ttl(2)]) => Ok(()),
+                    _ => violation(format!(
+                        "a keep-alive waits for another lease's checkpoint: {kept:?}"
+                    )),
+                }
+            });
+        }
+        self.pass(Duration::from_millis(100))?;
+        self.places[leader].tasks.slow_down(0, 0);
+        self.pass(Duration::from_secs(70))
+    }
+
     fn overtake_the_leader(&mut self, leader: usize) -> Result<(), Violation> {
         let id = self.leases.new_id();
         self.places[leader].tasks.slow_down(0, SLOW_APPLY);

@@ -371,7 +371,7 @@ impl World {
         let greeter = Greeter::new(MEMBER, Starts::default(), Arc::new(memory), &inbound);
         let parts = sim_node::Parts {
             member: MEMBER,
-            voters: [MEMBER].into(),
+            beginning: server::raft::Beginning::New([MEMBER].into()),
             disk: machinery::disk(self.disk.clone(), self.mutant, &self.syncs),
             engine: Arc::clone(&self.engine),
             log_options,

@@ -3,7 +3,6 @@
 pub(crate) mod clients;
 pub(crate) mod machinery;
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -90,7 +89,7 @@ pub(crate) struct Settings {
 /// What a node is made of.
 pub(crate) struct Parts {
     pub(crate) member: u64,
-    pub(crate) voters: BTreeSet<u64>,
+    pub(crate) beginning: Beginning,
     pub(crate) disk: Arc<dyn WalFs>,
     pub(crate) engine: Arc<MemoryEngine>,
     pub(crate) log_options: LogOptions,
@@ -163,7 +162,7 @@ pub(crate) async fn start(parts: Parts, boot: &Mutex<Boot>) -> Result<Node, Boot
         cluster_id: CLUSTER,
         member_id: parts.member,
         boot: parts.settings.boot,
-        beginning: Beginning::New(parts.voters),
+        beginning: parts.beginning,
         transport: parts.transport,
         inbound: parts.inbound,
         greeter: parts.greeter,

@@ -14,7 +14,10 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use jepsen::many_nodes::{Plan, run, run_slow, run_with_refusals, stale_leader};
+use jepsen::ledger::Violation;
+use jepsen::many_nodes::{
+    Plan, Report, membership, run, run_slow, run_with_refusals, stale_leader,
+};
 use testkit::{from_env, seed, seeds};
 
 /// Runs in CI.
@@ -36,7 +39,8 @@ struct Total {
     figures: BTreeMap<&'static str, u64>,
 }
 
-fn run_all(count: u64) {
+/// Runs `count` seeds. `test` is the name of the calling test.
+fn run_seeds(test: &str, count: u64, run: fn(Plan) -> Result<Report, Violation>) -> Total {
     let seeds = seeds(from_env("SEEDS").unwrap_or(count));
     let is_told = from_env("SEED").is_some();
     let keeps_going = std::env::var_os("KEEP_GOING").is_some();
@@ -89,16 +93,25 @@ fn run_all(count: u64) {
     eprintln!("{seeds:?} in {:.1?}: {total:?}", since.elapsed());
     assert!(
         failures.is_empty(),
-        "{} of {} seeds failed: {failures:?}; replay one with\n  SEED={} cargo test -p holdfast-jepsen --test simulation many_nodes::nothing_promised -- --nocapture",
+        "{} of {} seeds failed: {failures:?}; replay one with\n  SEED={} cargo test -p holdfast-jepsen --test simulation many_nodes::{test} -- --nocapture",
         failures.len(),
         total.runs,
         failures[0]
     );
+    total
+}
+
+fn run_all(count: u64) {
+    let total = run_seeds("nothing_promised", count, run);
     if total.runs >= SEEDS {
         // Runs in which the faults never happen prove nothing.
         for (name, figure) in total.figures {
-            // Torn tails are rare: some twenty.
-            let least = if name == "torn tails" { 1 } else { 10 };
+            let least = match name {
+                // Torn tails are rare: some twenty.
+                "torn tails" => 1,
+                _ if name.starts_with("members") => 0,
+                _ => 10,
+            };
             assert!(figure >= least, "only {figure} {name}");
         }
         assert!(total.late >= 100, "only {} late writes", total.late);
@@ -114,6 +127,17 @@ fn nothing_promised_is_broken_in_a_cluster() {
 #[ignore = "half an hour: cargo test -p holdfast-jepsen --test simulation many_nodes -- --ignored --nocapture"]
 fn nothing_promised_is_broken_in_a_cluster_with_many_seeds() {
     run_all(MANY_SEEDS);
+}
+
+#[test]
+fn members_are_added_and_removed_under_faults() {
+    const SEEDS: u64 = 100;
+    let total = run_seeds("members_are_added", SEEDS, membership::run);
+    if total.runs >= SEEDS {
+        for name in ["members added", "members switched off", "snapshots"] {
+            assert!(total.figures[name] >= 10, "{name}: {total:?}");
+        }
+    }
 }
 
 /// A delay of 50 ms between any two members of a healthy cluster makes it slow, but does nothing else.
@@ -162,6 +186,7 @@ fn same_seed_gives_same_run() {
             is_told: false,
         };
         assert_eq!(run(plan), run(plan), "seed {seed}");
+        assert_eq!(membership::run(plan), membership::run(plan), "seed {seed}");
     }
 }
 
@@ -184,5 +209,15 @@ fn a_slow_leader_does_not_renew_a_lease_that_a_follower_has_revoked() {
         is_told: false,
     };
     let done = stale_leader::slow(plan, 30);
+    done.unwrap_or_else(|violation| panic!("SEED={}: {violation}", plan.seed));
+}
+
+#[test]
+fn a_checkpoint_that_waits_for_the_disk_does_not_hold_up_other_leases() {
+    let plan = Plan {
+        seed: seed(),
+        is_told: false,
+    };
+    let done = stale_leader::stalled_checkpoint(plan);
     done.unwrap_or_else(|violation| panic!("SEED={}: {violation}", plan.seed));
 }

@@ -200,7 +200,12 @@ PodSecurityContext:
   - {at: fsGroupChangePolicy, oneOf: [Always, OnRootMismatch]}
   - {at: supplementalGroupsPolicy, oneOf: [Merge, Strict]}
   - {at: sysctls, check: uniqueNames}
-  - {at: "sysctls[].name", required: ""}
+  - {at: "sysctls[].name", required: "", check: sysctlName}
+  - {at: seccompProfile, check: SeccompProfile}
+SeccompProfile:
+  - {at: type, required: type is required when seccompProfile is set, oneOf: [Localhost, RuntimeDefault, Unconfined]}
+  - {at: localhostProfile, when: {is: {type: [Localhost]}}, required: must be set when seccomp type is Localhost, check: descendingPath}
+  - {at: localhostProfile, when: {not: {type: [Localhost]}}, invalid: can only be set when seccomp type is Localhost}
 HostAlias:
   - {at: ip!, check: address}
   - {at: "hostnames[]", check: host}
@@ -226,6 +231,7 @@ ContainerResizePolicy:
 SecurityContext:
   - {at: runAsUser runAsGroup, least: 0, most: 4294967295}
   - {at: procMount, oneOf: [Default, Unmasked]}
+  - {at: seccompProfile, check: SeccompProfile}
 EnvVar:
   - {at: name, required: "", check: variable}
   - {at: valueFrom, check: EnvVarSource}
@@ -235,6 +241,7 @@ EnvVarSource:
   - {at: "resourceFieldRef?.resource", required: "", check: resourceOfContainer}
   - {at: configMapKeyRef secretKeyRef, check: SecretKeySelector}
   - {at: "fileKeyRef?.key", required: ""}
+  - {at: "fileKeyRef?.path", required: "", check: noBacksteps}
 EnvFromSource:
   - {at: prefix, check: variable}
   - {at: "configMapRef?.name secretRef?.name", required: "", check: subdomain}
@@ -306,6 +313,8 @@ ServiceAccountTokenProjection:
   - {at: expirationSeconds, least: 600, says: may not specify a duration less than 10 minutes}
   - {at: expirationSeconds, most: 4294967296, says: may not specify a duration larger than 2^32 seconds}
   - {at: path!, check: relativePath}
+PodCertificateProjection:
+  - {at: credentialBundlePath keyPath certificateChainPath, check: relativePath}
 PersistentVolume:
   - {at: spec.accessModes, required: "", check: accessModes}
   - {at: spec.capacity!, check: capacity}
@@ -313,7 +322,7 @@ PersistentVolume:
   - {at: "spec.nodeAffinity?.required", required: must specify required node constraints}
   - {at: spec.nodeAffinity.required, check: NodeSelector}
   - {at: spec, check: sourceOfVolume}
-  - {at: "spec.local?.path", required: ""}
+  - {at: "spec.local?.path", required: "", check: noBacksteps}
   - {at: spec.nodeAffinity, when: {has: [spec.local]}, required: Local volume requires node affinity}
   - {at: "spec.csi?.volumeHandle", required: ""}
   - {at: spec.hostPath.path, when: {is: {spec.persistentVolumeReclaimPolicy: [Recycle]}}, check: recycledPath}
@@ -489,6 +498,13 @@ ConfigMap:
   - {check: configMap}
 Secret:
   - {check: secret}
+certificates.k8s.io/ClusterTrustBundle:
+  - {check: trustBundleName}
+  - {at: spec.signerName, immutable: true}
+resource.k8s.io/ResourceClaim:
+  - {at: spec, immutable: true}
+resource.k8s.io/ResourceClaimTemplate:
+  - {at: spec, immutable: true}
 Event:
   - {check: eventOfCore}
 events.k8s.io/Event:

@@ -8,6 +8,8 @@ Pod warnings:
   - {check: profilesOfPod}
   - {check: nameOfPod}
   - {check: PodTemplateSpec warnings}
+Namespace warnings:
+  - {at: metadata.labels, check: podSecurityLabels}
 PodTemplate warnings:
   - {at: template, check: PodTemplateSpec warnings}
 Pod status warnings:

@@ -1,6 +1,12 @@
 //! Points in time as Kubernetes writes them: RFC 3339, in UTC, in whole seconds or in microseconds.
 
+use std::ops::RangeInclusive;
+
 use crate::json::{Text, Value};
+
+/// The seconds since 1970 that RFC 3339 can express in UTC: the years 0 to 9999. Clients cannot decode other times, and
+/// one such time would fail every list that contains it.
+const RANGE: RangeInclusive<i64> = -62_167_219_200..=253_402_300_799;
 
 /// Seconds since 1970 as RFC 3339.
 pub fn timestamp(seconds: i64) -> Text {
@@ -75,19 +81,22 @@ impl Time {
         })
     }
 
-    /// `2006-01-02T15:04:05Z`.
+    /// Whether RFC 3339 can express it in UTC.
+    pub(crate) fn is_in_range(self) -> bool {
+        RANGE.contains(&self.seconds)
+    }
+
+    /// `2006-01-02T15:04:05Z`. A time that is out of range becomes the nearest one in range.
     pub(crate) fn write(self, precision: Precision) -> Text {
-        let (day, second) = (
-            self.seconds.div_euclid(86_400),
-            self.seconds.rem_euclid(86_400),
-        );
+        let seconds = self.seconds.clamp(*RANGE.start(), *RANGE.end());
+        let (day, second) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
         let (year, month, day) = date(day);
         let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
         // A pod has ten times, and `format!` would take longer than all other work on them.
         let mut form = *b"0000-00-00T00:00:00.000000Z";
         let micros = i64::from(self.nanoseconds / 1000);
         for (end, mut number) in [
-            (4, year % 10_000),
+            (4, year),
             (7, month),
             (10, day),
             (13, hour),
@@ -109,11 +118,7 @@ impl Time {
             form = &mut form[..20];
             form[19] = b'Z';
         }
-        let form = str::from_utf8(form).unwrap_or_default();
-        match year {
-            0..=9999 => form.into(),
-            _ => format!("{year:04}{}", &form[4..]).into(),
-        }
+        str::from_utf8(form).unwrap_or_default().into()
     }
 }
 
@@ -150,16 +155,20 @@ fn parse(text: &str, precision: Precision) -> Result<Time, Fault<'_>> {
         return Err(Fault::Range("day"));
     }
     let seconds = days(year, month, day) * 86_400 + hour * 3600 + minute * 60 + second;
-    Ok(Time {
+    let time = Time {
         seconds: seconds - offset,
         nanoseconds,
-    })
+    };
+    if !time.is_in_range() {
+        return Err(Fault::Range("year in UTC"));
+    }
+    Ok(time)
 }
 
 /// Digits, as many as there may be, and what comes behind them.
 fn number<'t>(
     text: &'t str,
-    lengths: std::ops::RangeInclusive<usize>,
+    lengths: RangeInclusive<usize>,
     part: &'static str,
 ) -> Result<(i64, &'t str), Fault<'t>> {
     let digits = text.bytes().take(*lengths.end());

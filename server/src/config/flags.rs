@@ -104,9 +104,10 @@ pub(crate) const NODE: &[Flag] = flags! {
     "version" Bool, "false" Works "Print the version and exit.";
 
     [Own]
-    "listen-api-urls" List, "" Works "Where kubectl connects: https, or http on loopback. Without any flag: https://127.0.0.1:6443.";
+    "listen-api-urls" List, "" Works "Where kubectl connects: https, or http on loopback. Without etcd's URL and cluster flags: https://127.0.0.1:6443.";
     "api-cert-dir" Text, "" Works "Folder of the API's certificates; missing ones are made. If not given: pki in the data folder.";
-    "guard-registry" Bool, "true" Works "Keep etcd's clients from writing the API's keys (/registry/), and strangers from reading them.";
+    "guard-registry" Bool, "true" Works "If the store holds the Kubernetes API's keys (/registry/): refuse writes and anonymous reads of them on etcd's port.";
+    "insecure-peers" Bool, "false" Works "Serve the Kubernetes API although the peer port asks for no certificate. Also HOLDFAST_INSECURE_PEERS.";
     "client-shards" Number(0, 1024), "0" Works "Threads that serve client connections; 0 means one per core.";
     "memory-budget" Size, "512MiB" Works "Total memory, roughly. The index of all keys comes first; values and caches share the rest.";
     "wal-direct-writes" Bool, "true" Works "Write the raft log without the page cache, if the file system supports that.";
@@ -162,7 +163,7 @@ pub(crate) const NODE: &[Flag] = flags! {
 
     [Cluster]
     "initial-advertise-peer-urls" List, "http://localhost:2380" Works "This member's peer addresses; its id is made from them at the first start.";
-    "listen-peer-urls" List, "http://localhost:2380" Works "Where other members connect.";
+    "listen-peer-urls" List, "http://localhost:2380" Works "Where other members connect. A node without any peer flag opens no peer port.";
     "initial-cluster" Text, "" Works "All members at the first start, as name=url,...; give each member the same list.";
     "initial-cluster-state" Choice(&["new", "existing"]), "new" Works "new: the first start makes a cluster; existing: it joins one to which this member was added.";
     "initial-cluster-token" Text, "etcd-cluster" Works "Keeps clusters apart: the cluster id is made from it at the first start.";
@@ -344,7 +345,7 @@ pub(crate) const SNAPSHOT_RESTORE: &[Flag] = flags! {
     "initial-cluster-token" Text, "etcd-cluster" Works "Gives clusters with the same addresses different ids.";
     "initial-advertise-peer-urls" List, "http://localhost:2380" Works "What peers will connect to; the member's id is made from it.";
     "skip-hash-check" Bool, "false" Works "Accept a file whose digest is missing or wrong, such as a copy of member/snap/db.";
-    "bump-revision" Number(0, MAX), "0" Works "Raise the newest revision by this, so that clients notice the restore.";
+    "bump-revision" Number(0, MAX), "0" Works "Raise the newest revision by this. If not given, data with /registry/ is raised by 1000000000 and marked compacted; 0 turns that off.";
     "mark-compacted" Bool, "false" Works "Mark everything up to the raised revision as compacted; needs --bump-revision.";
     "initial-memory-map-size" Number(0, MAX), "0" NoEffect "The database is not mapped.";
 };

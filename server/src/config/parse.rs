@@ -145,6 +145,26 @@ impl Values {
         Ok((unknown, shadowed))
     }
 
+    /// Reads the `HOLDFAST_*` variable of a flag, unless the flag is set.
+    pub(super) fn read_own_variable(
+        &mut self,
+        flag: &str,
+        environment: &[(OsString, OsString)],
+    ) -> Result<(), ConfigError> {
+        let variable = variable_of(flag).replacen("ETCD_", "HOLDFAST_", 1);
+        let found = environment
+            .iter()
+            .find(|(name, text)| *name == *variable && !text.is_empty());
+        match found {
+            Some((_, text)) if !self.is_set(flag) => self.put(
+                self.index(flag),
+                text.to_string_lossy().into_owned(),
+                variable,
+            ),
+            _ => Ok(()),
+        }
+    }
+
     /// Reads a config file: YAML, of which JSON is a part, whose keys are flag names.
     pub(super) fn read_file(&mut self, path: &Path) -> Result<(), ConfigError> {
         for (key, entry) in entries(path)? {

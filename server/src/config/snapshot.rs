@@ -53,7 +53,7 @@ pub struct RestoreOptions {
     pub config: Config,
     /// Whether the file's digest is not checked.
     pub skips_hash_check: bool,
-    /// By how much the newest revision is raised; everything up to there is then compacted.
+    /// By how much the newest revision is raised; everything up to there is then compacted. `None` leaves it to the data.
     pub bump_revision: Option<i64>,
 }
 
@@ -138,7 +138,7 @@ fn restore(file: PathBuf, values: &Values) -> Result<RestoreOptions, ConfigError
         file,
         config,
         skips_hash_check: values.boolean("skip-hash-check"),
-        bump_revision: (bump > 0).then_some(bump),
+        bump_revision: values.is_set("bump-revision").then_some(bump),
     })
 }
 

@@ -87,6 +87,7 @@ impl Restoring {
 
     /// Lets nodes start on the folder. Log and database must be complete and durable.
     pub fn finish(self) -> Result<(), DataDirError> {
+        super::starts::begin_restored(&self.member)?;
         for folder in [&self.wal(), &self.database(), &self.member, &self.data_dir] {
             sync_folder(folder).map_err(|error| system(folder, error))?;
         }

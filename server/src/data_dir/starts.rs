@@ -9,7 +9,6 @@
 //! A copy of a file is a new file, made at the time of the copy. So if the lock file is younger than at the last start,
 //! the folder was copied since.
 
-use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Seek as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -127,8 +126,12 @@ impl Past {
         wal: &Path,
         lock: &File,
     ) -> Result<Starts, DataDirError> {
+        let mut starts = Starts {
+            all: self.starts.iter().map(|start| start.number).collect(),
+            newest: 0,
+        };
         let start = Start {
-            number: uuid::Uuid::new_v4().as_u64_pair().0.max(1),
+            number: starts.next_number(random()),
             born: born(lock),
         };
         // The log first: see `has_older_log`.
@@ -144,13 +147,26 @@ impl Past {
             written.map_err(|error| system(&path, error))?;
             sync_folder(folder).map_err(|error| system(folder, error))?;
         }
-        let mut all: BTreeSet<u64> = self.starts.iter().map(|start| start.number).collect();
-        all.insert(start.number);
-        Ok(Starts {
-            all,
-            newest: start.number,
-        })
+        starts.all.insert(start.number);
+        starts.newest = start.number;
+        Ok(starts)
     }
+}
+
+/// Begins the file of a folder that is restored from a snapshot.
+pub(super) fn begin_restored(member: &Path) -> Result<(), DataDirError> {
+    let start = Start {
+        number: Starts::number_of_restore(random()),
+        born: 0,
+    };
+    let path = member.join(FILE);
+    append(&path, 0, start).map_err(|error| system(&path, error))
+}
+
+fn random() -> u64 {
+    // Each half of a UUID has some fixed bits.
+    let (high, low) = uuid::Uuid::new_v4().as_u64_pair();
+    high ^ low
 }
 
 fn append(path: &Path, end: u64, start: Start) -> io::Result<()> {
@@ -168,6 +184,8 @@ fn append(path: &Path, end: u64, start: Start) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use tempfile::TempDir;
 
     use super::*;

@@ -2,8 +2,6 @@
 //!
 //! Checks that depend on the network are made here. All other checks are made where the command is applied.
 
-use proto::command::MemberChange;
-use proto::command::command::Op;
 use proto::command::member_change::{Add, Change, Promote, Remove, Update};
 use proto::etcd::etcdserverpb::{
     Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
@@ -42,6 +40,9 @@ pub(super) async fn member_add(
     request: MemberAddRequest,
 ) -> Result<Outcome, Status> {
     let mut peer_urls = checked(&request.peer_urls)?;
+    if !service.options.has_peer_port {
+        return Err(error::NO_PEER_PORT);
+    }
     peer_urls.sort_unstable();
     let is_learner = request.is_learner;
     if service.options.is_reconfig_strict {
@@ -177,10 +178,7 @@ impl Service {
         change: Change,
     ) -> Result<Vec<Member>, Status> {
         let said = format!("{change:?}");
-        let op = Op::MemberChange(MemberChange {
-            change: Some(change),
-        });
-        match self.node.propose(&context.call, op).await? {
+        match self.node.change_members(&context.call, change).await? {
             Answer::Members(members) => {
                 tracing::info!(change = said, "changed the members");
                 Ok(members)

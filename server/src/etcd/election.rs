@@ -208,8 +208,11 @@ pub(super) async fn observe(
             let _ = news.send(Err(status)).await;
         }
     });
+    let (guard, guarded) = (context.guard.clone(), follow::prefix(&request.name));
     let messages = stream::poll_fn(move |context| {
         let news = ready!(unread.poll_recv(context)).unwrap_or(Err(error::STOPPED));
+        // The guard may have come into force since the stream began.
+        let news = guard.read(&guarded, &end).and(news);
         Poll::Ready(Some(news.map(|response| codec::frame(&response))))
     });
     Ok(Outcome::of_messages(method, messages))

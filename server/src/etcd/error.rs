@@ -93,11 +93,24 @@ pub const GUARDED: Status = Status::fixed(
     "etcdserver: permission denied: keys under /registry/ belong to the resource API here; write them through it \
      (kubectl), or start holdfast with --guard-registry=false",
 );
-/// A stranger wants to read keys of the resource API. etcd has no such error.
+/// An anonymous client reads keys of the Kubernetes API, or calls a maintenance RPC. etcd has no such error.
 pub const HIDDEN: Status = Status::fixed(Code::PermissionDenied, HIDDEN_TEXT);
-const HIDDEN_TEXT: &str = "etcdserver: permission denied: this could show keys under /registry/, which hold every Secret. Log in, or \
+const HIDDEN_TEXT: &str = "etcdserver: permission denied: this store holds Kubernetes objects under /registry/, with every Secret. Log in, or \
      show a certificate; the node's own will do: etcdctl --endpoints https://.. --cacert <data-dir>/pki/ca.crt --cert \
-     <data-dir>/pki/admin.crt --key <data-dir>/pki/admin.key. Or start holdfast with --guard-registry=false";
+     <data-dir>/pki/admin.crt --key <data-dir>/pki/admin.key. A range with /registry/holdfast/signing-key needs an administrator. Or start holdfast with \
+     --guard-registry=false";
+/// A client that is not an administrator could get at the token signing key. etcd has no such error.
+pub const NEEDS_ADMIN: Status = Status::fixed(
+    Code::PermissionDenied,
+    "etcdserver: permission denied: this could reveal /registry/holdfast/signing-key, which signs Kubernetes tokens. Use a \
+     user with the role root, or a certificate with CN=root or O=system:masters",
+);
+/// A member is added to a node that no other member could reach. etcd has no such error.
+pub const NO_PEER_PORT: Status = Status::fixed(
+    Code::FailedPrecondition,
+    "etcdserver: this member has no peer port, so a new member could not reach it; restart it with --listen-peer-urls, and \
+     with --listen-api-urls if it is to go on serving the Kubernetes API",
+);
 /// A request about a lease of the resource API. etcd has no such error.
 pub const GUARDED_LEASE: Status = Status::fixed(
     Code::PermissionDenied,

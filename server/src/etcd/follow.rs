@@ -1,5 +1,6 @@
 //! Reads, writes and waits for keys inside the server, for the services that are built on keys: locks and elections.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -19,6 +20,7 @@ use store::{Answer, Record};
 use super::error::{self, Status};
 use super::guard::Guard;
 use super::kv;
+use super::offload::{Offload, Wanted};
 use super::{Context, Service};
 use crate::login::Caller;
 use crate::node::{Call, CallError, Node};
@@ -36,6 +38,7 @@ pub(super) struct Inside {
     /// When the caller's own time is up.
     until: Option<Instant>,
     guard: Guard,
+    queue_scans: Arc<Offload>,
 }
 
 impl Inside {
@@ -46,7 +49,8 @@ impl Inside {
             caller: context.call.caller.clone(),
             timeout: service.options.request_timeout,
             until: context.client_left().map(|left| Instant::now() + left),
-            guard: context.guard,
+            guard: context.guard.clone(),
+            queue_scans: service.queue_scans.clone(),
         }
     }
 
@@ -57,7 +61,8 @@ impl Inside {
             caller: Caller::Node,
             timeout: self.timeout,
             until: None,
-            guard: self.guard,
+            guard: self.guard.clone(),
+            queue_scans: self.queue_scans.clone(),
         }
     }
 
@@ -71,24 +76,42 @@ impl Inside {
 
     /// The keys of a range, of the newest state.
     pub(super) async fn range(&self, request: &RangeRequest) -> Result<RangeResponse, Status> {
-        self.guard.read(&request.key, &request.range_end)?;
         let asked = Asked::Read(&request.key, &request.range_end);
         let view = self.node.read(&self.call(), asked, false).await;
         let view = view.map_err(inner)?;
-        let reader = self.node.reader();
-        match reader.range(&view, request) {
-            Ok(Ok(answer)) => Ok(RangeResponse {
-                header: Some(self.node.header(view.revision)),
-                kvs: answer.records.iter().map(Record::to_key_value).collect(),
-                more: answer.more,
-                count: answer.count,
-            }),
-            Ok(Err(refusal)) => Err(error::inner(&Status::from(&refusal))),
-            Err(error) => {
-                self.node.stop_for(format!("a key cannot be read: {error}"));
-                Err(error::STORE_FAULT)
+        let mut revision = view.revision;
+        let short = self
+            .node
+            .reader()
+            .range_within(&view, request, kv::SHORT_READ, &|| true);
+        drop(view);
+        let found = match short {
+            Ok(Ok(Some(answer))) => Ok(Ok(answer)),
+            // Finding one's place among thousands of waiters must not hold up the other connections of this thread.
+            Ok(Ok(None)) => {
+                self.node.metrics().lock_queue_scans.inc();
+                let (reader, request) = (self.node.reader().clone(), request.clone());
+                let scan = move |_: &Wanted| {
+                    let view = reader.view();
+                    (view.revision, reader.range(&view, &request))
+                };
+                let (newer, found) = self.in_time(self.queue_scans.run(None, scan)).await??;
+                revision = newer;
+                found
             }
-        }
+            Ok(Err(refusal)) => Ok(Err(refusal)),
+            Err(error) => Err(error),
+        };
+        self.guard.read(&request.key, &request.range_end)?;
+        let answer = found
+            .map_err(|error| kv::fault(&self.node, &error))?
+            .map_err(|refusal| error::inner(&Status::from(&refusal)))?;
+        Ok(RangeResponse {
+            header: Some(self.node.header(revision)),
+            kvs: answer.records.iter().map(Record::to_key_value).collect(),
+            more: answer.more,
+            count: answer.count,
+        })
     }
 
     /// Carries out a transaction; its header is filled in.

@@ -1,24 +1,41 @@
-//! Keeps etcd's clients from writing keys of the resource API: objects that the API has not checked might be
-//! unreadable. Only clients with a certificate or a user may read them: these keys hold every Secret.
+//! Guards the keys of the Kubernetes API on etcd's client port, where RBAC does not apply.
+//!
+//! Nobody writes below `/registry/`. Reading there needs a certificate or a user, because these keys hold every Secret. The
+//! token signing key, and every RPC that leads to it, needs an administrator.
 //!
 //! Some objects end with a lease, so the API's leases are guarded, too. Their ids are negative; the ids that are chosen
 //! for etcd's clients are positive. A client may put a key of its own under such a lease: only that key ends early.
 
 use proto::etcd::etcdserverpb::request_op::Request;
 use proto::etcd::etcdserverpb::{DeleteRangeRequest, RequestOp, TxnRequest};
+use store::Reader;
+use store::mvcc::range::Selection;
 
 use super::error::{self, Status};
 use super::{Rpc, Rule};
+use crate::api_marker::{Enforcement, SIGNING_KEY, WatchRule};
 
 /// Where the resource API keeps its objects: from the first key up to the second.
 const OBJECTS: [&[u8]; 2] = [b"/registry/", b"/registry0"];
 
-/// Refuses a client what it may not do with the resource API's keys. The default refuses nothing.
-#[derive(Clone, Copy, Debug, Default)]
+/// What a client has proved about itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Privilege {
+    Anonymous,
+    /// It has a trusted certificate, or is one of etcd's users.
+    Authenticated,
+    /// It has the role `root`, or a trusted certificate for `root` or `system:masters`.
+    Admin,
+}
+
+/// Refuses one client what it may not do. Each check looks at the current state, so a read is checked after its barrier.
+#[derive(Clone)]
 pub(super) struct Guard {
-    is_on: bool,
-    /// Whether the client may not read them either.
-    hides: bool,
+    reader: Reader,
+    enforcement: Enforcement,
+    by_certificate: Privilege,
+    /// By its certificate or by its user.
+    privilege: Privilege,
 }
 
 fn touches_objects(from: &[u8], end: &[u8]) -> bool {
@@ -29,65 +46,87 @@ fn touches_objects(from: &[u8], end: &[u8]) -> bool {
     }
 }
 
-impl Guard {
-    pub(super) fn new(is_on: bool) -> Self {
-        Self {
-            is_on,
-            hides: false,
-        }
+fn needed_to_read(key: &[u8], range_end: &[u8]) -> Privilege {
+    if !touches_objects(key, range_end) {
+        Privilege::Anonymous
+    } else if Selection::new(key, range_end).contains(SIGNING_KEY.as_bytes()) {
+        Privilege::Admin
+    } else {
+        Privilege::Authenticated
     }
+}
 
-    /// The same for a client that has shown neither a certificate nor a user.
-    pub(super) fn of_stranger(self) -> Self {
+impl Guard {
+    pub(super) fn new(
+        reader: Reader,
+        enforcement: Enforcement,
+        by_certificate: Privilege,
+        by_user: Privilege,
+    ) -> Self {
         Self {
-            hides: self.is_on,
-            ..self
+            reader,
+            enforcement,
+            by_certificate,
+            privilege: by_certificate.max(by_user),
         }
     }
 
     /// Whether a range may be read.
-    pub(super) fn read(self, key: &[u8], range_end: &[u8]) -> Result<(), Status> {
-        if self.hides && touches_objects(key, range_end) {
-            return Err(error::HIDDEN);
-        }
-        Ok(())
+    pub(super) fn read(&self, key: &[u8], range_end: &[u8]) -> Result<(), Status> {
+        self.require(needed_to_read(key, range_end))
     }
 
-    /// Whether an RPC may be called. A snapshot holds all keys, and a new member is sent them all. Whoever may set up users can
-    /// make one for themselves.
-    pub(super) fn call(self, rpc: Rpc) -> Result<(), Status> {
-        let gives_rights = rpc.rule() == Rule::Root
-            && self.hides
-            && matches!(rpc.names().0, "etcdserverpb.Auth" | "etcdserverpb.Cluster");
-        if gives_rights || rpc == Rpc::Snapshot {
-            return self.read(OBJECTS[0], OBJECTS[1]);
+    /// What the watch hub must demand of the client's user for as long as a watch of a range lasts.
+    pub(super) fn watch_rule(&self, key: &[u8], range_end: &[u8]) -> WatchRule {
+        let needed = needed_to_read(key, range_end);
+        if self.by_certificate >= needed {
+            return WatchRule::default();
         }
-        Ok(())
+        WatchRule {
+            enforcement: self.enforcement,
+            needs_root: needed == Privilege::Admin,
+        }
+    }
+
+    /// Whether an RPC may be called.
+    pub(super) fn call(&self, rpc: Rpc) -> Result<(), Status> {
+        if rpc.rule() != Rule::Root {
+            return Ok(());
+        }
+        // A snapshot holds all keys, a new member is sent them all, and whoever manages users can become root.
+        if rpc == Rpc::Snapshot
+            || matches!(rpc.names().0, "etcdserverpb.Auth" | "etcdserverpb.Cluster")
+        {
+            return self.require(Privilege::Admin);
+        }
+        self.maintain()
+    }
+
+    /// Whether the client may compact, defragment, move the leader, or raise and clear alarms.
+    pub(super) fn maintain(&self) -> Result<(), Status> {
+        self.require(Privilege::Authenticated)
     }
 
     /// Whether a key may be put.
-    pub(super) fn put(self, key: &[u8]) -> Result<(), Status> {
-        self.refuse_if(key.starts_with(OBJECTS[0]))
+    pub(super) fn put(&self, key: &[u8]) -> Result<(), Status> {
+        self.refuse_if(key.starts_with(OBJECTS[0]), error::GUARDED)
     }
 
     /// Whether a range may be deleted.
-    pub(super) fn delete(self, request: &DeleteRangeRequest) -> Result<(), Status> {
-        self.refuse_if(touches_objects(&request.key, &request.range_end))
+    pub(super) fn delete(&self, request: &DeleteRangeRequest) -> Result<(), Status> {
+        self.refuse_if(
+            touches_objects(&request.key, &request.range_end),
+            error::GUARDED,
+        )
     }
 
     /// Whether a lease may be granted, kept alive or revoked.
-    pub(super) fn lease(self, id: i64) -> Result<(), Status> {
-        if self.is_on && id < 0 {
-            return Err(error::GUARDED_LEASE);
-        }
-        Ok(())
+    pub(super) fn lease(&self, id: i64) -> Result<(), Status> {
+        self.refuse_if(id < 0, error::GUARDED_LEASE)
     }
 
     /// Whether a transaction may be carried out, whichever branch it takes.
-    pub(super) fn txn(self, request: &TxnRequest) -> Result<(), Status> {
-        if !self.is_on {
-            return Ok(());
-        }
+    pub(super) fn txn(&self, request: &TxnRequest) -> Result<(), Status> {
         let mut operations = request.success.iter().chain(&request.failure);
         operations.try_for_each(|operation| self.operation(operation))?;
         request
@@ -96,7 +135,7 @@ impl Guard {
             .try_for_each(|compare| self.read(&compare.key, &compare.range_end))
     }
 
-    fn operation(self, operation: &RequestOp) -> Result<(), Status> {
+    fn operation(&self, operation: &RequestOp) -> Result<(), Status> {
         match &operation.request {
             Some(Request::RequestPut(put)) => self.put(&put.key),
             Some(Request::RequestDeleteRange(delete)) => self.delete(delete),
@@ -106,9 +145,17 @@ impl Guard {
         }
     }
 
-    fn refuse_if(self, is_of_the_api: bool) -> Result<(), Status> {
-        if self.is_on && is_of_the_api {
-            return Err(error::GUARDED);
+    fn require(&self, needed: Privilege) -> Result<(), Status> {
+        let error = match self.privilege {
+            Privilege::Anonymous => error::HIDDEN,
+            Privilege::Authenticated | Privilege::Admin => error::NEEDS_ADMIN,
+        };
+        self.refuse_if(self.privilege < needed, error)
+    }
+
+    fn refuse_if(&self, is_guarded: bool, error: Status) -> Result<(), Status> {
+        if is_guarded && self.enforcement.applies(&self.reader.view()) {
+            return Err(error);
         }
         Ok(())
     }
@@ -120,6 +167,18 @@ mod tests {
 
     use super::*;
 
+    /// The guard of an administrator on an empty store.
+    fn guard(enforcement: Enforcement) -> Guard {
+        let engine = std::sync::Arc::new(store::engine::memory::MemoryEngine::new());
+        let machine = store::Machine::open(engine, store::Options::default()).unwrap();
+        Guard::new(
+            machine.reader(),
+            enforcement,
+            Privilege::Admin,
+            Privilege::Anonymous,
+        )
+    }
+
     fn delete(key: &'static [u8], end: &'static [u8]) -> DeleteRangeRequest {
         DeleteRangeRequest {
             key: key.into(),
@@ -130,7 +189,7 @@ mod tests {
 
     #[test]
     fn only_requests_that_touch_kubernetes_objects_are_refused() {
-        let guard = Guard::new(true);
+        let guard = guard(Enforcement::Always);
         for key in [&b"/registry/"[..], b"/registry/pods/a/b"] {
             assert!(guard.put(key).is_err());
         }
@@ -160,8 +219,12 @@ mod tests {
     #[test]
     fn only_leases_of_the_api_are_guarded() {
         for (id, is_allowed) in [(i64::MIN, false), (-1, false), (0, true), (i64::MAX, true)] {
-            assert_eq!(Guard::new(true).lease(id).is_ok(), is_allowed, "{id}");
-            assert!(Guard::new(false).lease(id).is_ok());
+            assert_eq!(
+                guard(Enforcement::Always).lease(id).is_ok(),
+                is_allowed,
+                "{id}"
+            );
+            assert!(guard(Enforcement::IfMarked).lease(id).is_ok());
         }
     }
 
@@ -187,13 +250,13 @@ mod tests {
             ..TxnRequest::default()
         };
         for txn in [&inner, &outer] {
-            assert!(Guard::new(true).txn(txn).is_err());
-            assert!(Guard::new(false).txn(txn).is_ok());
+            assert!(guard(Enforcement::Always).txn(txn).is_err());
+            assert!(guard(Enforcement::IfMarked).txn(txn).is_ok());
         }
         let elsewhere = TxnRequest {
             success: vec![put(b"a")],
             ..TxnRequest::default()
         };
-        assert!(Guard::new(true).txn(&elsewhere).is_ok());
+        assert!(guard(Enforcement::Always).txn(&elsewhere).is_ok());
     }
 }

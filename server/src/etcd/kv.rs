@@ -361,11 +361,16 @@ async fn read_point(
     if !is_serializable && service.node.is_learner() {
         return Err(error::NOT_FOR_LEARNER);
     }
-    if let Asked::Read(key, range_end) = asked {
-        context.guard.read(key, range_end)?;
+    let view = service
+        .node
+        .read(&context.call, asked, is_serializable)
+        .await?;
+    match asked {
+        Asked::Read(key, range_end) => context.guard.read(key, range_end)?,
+        Asked::Txn(request) => context.guard.txn(request)?,
+        _ => {}
     }
-    let read = service.node.read(&context.call, asked, is_serializable);
-    Ok(read.await?)
+    Ok(view)
 }
 
 /// The one message of an answer that may carry any number of keys.

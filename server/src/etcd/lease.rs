@@ -1,6 +1,5 @@
 //! The Lease service: grants, revokes, shows and keeps alive leases. The leader decides when a lease is over.
 
-use std::collections::VecDeque;
 use std::hash::{BuildHasher as _, Hasher as _, RandomState};
 use std::pin::Pin;
 use std::task::{Context as TaskContext, Poll, ready};
@@ -25,6 +24,7 @@ use super::guard::Guard;
 use super::kv;
 use super::messages::Messages;
 use super::{Context, Outcome, Rpc, Service};
+use crate::listen::Peer;
 use crate::login::Caller;
 use crate::metrics::GrpcMethod;
 use crate::node::{Call, CallError, Node, Renewed};
@@ -35,6 +35,9 @@ const AT_ONCE: usize = 1_000;
 /// The pause before the next question about a lease that may be over.
 const AGAIN: Duration = Duration::from_millis(20);
 
+/// How long the keep-alives of a stream wait for one among them that is pending.
+const MAX_ROUND_DELAY: Duration = Duration::from_millis(200);
+
 /// The pause between two questions while leadership moves.
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -44,6 +47,7 @@ pub(super) async fn grant(
     context: &Context,
     request: LeaseGrantRequest,
 ) -> Result<Outcome, Status> {
+    context.guard.lease(request.id)?;
     let mut answer = service.grant_lease(&context.call, request).await?;
     kv::complete(service, &mut answer.header);
     Ok(Outcome::of_message(&answer))
@@ -55,7 +59,7 @@ pub(super) async fn revoke(
     context: &Context,
     request: LeaseRevokeRequest,
 ) -> Result<Outcome, Status> {
-    service.guard().lease(request.id)?;
+    context.guard.lease(request.id)?;
     let op = Op::LeaseRevoke(request);
     let Answer::LeaseRevoke(mut answer) = service.node.propose(&context.call, op).await? else {
         return Err(kv::mismatch());
@@ -134,7 +138,6 @@ impl Service {
         call: &Call,
         mut request: LeaseGrantRequest,
     ) -> Result<proto::etcd::etcdserverpb::LeaseGrantResponse, Status> {
-        self.guard().lease(request.id)?;
         if request.ttl > MAX_TTL {
             return Err(error::LEASE_TTL_TOO_LARGE);
         }
@@ -151,7 +154,12 @@ impl Service {
     }
 
     /// Answers `LeaseKeepAlive`.
-    pub(super) fn keep_alive<B>(&self, inbound: B, caller: Caller) -> Result<KeepAlive<B>, Status>
+    pub(super) fn keep_alive<B>(
+        &self,
+        inbound: B,
+        peer: &Peer,
+        caller: Caller,
+    ) -> Result<KeepAlive<B>, Status>
     where
         B: Inbound,
     {
@@ -160,9 +168,9 @@ impl Service {
         Ok(KeepAlive {
             messages: Messages::new(inbound, limit, method.clone()),
             has_all: false,
-            asked: VecDeque::new(),
+            asked: Vec::new(),
             round: None,
-            guard: self.guard(),
+            guard: self.guard_of(peer, &caller),
             node: self.node.clone(),
             caller,
             timeout: self.options.request_timeout,
@@ -171,14 +179,24 @@ impl Service {
     }
 }
 
-type Round = Pin<Box<dyn Future<Output = Result<Vec<LeaseKeepAliveResponse>, Status>> + Send>>;
+/// A keep-alive that has no response yet.
+struct Unanswered {
+    id: i64,
+    deadline: Instant,
+}
 
-/// One stream of requests to keep leases alive. Those that are here are carried out together, and answered in order.
+/// Yields the responses, and the requests that are still pending.
+type Round = Pin<
+    Box<dyn Future<Output = Result<(Vec<LeaseKeepAliveResponse>, Vec<Unanswered>), Status>> + Send>,
+>;
+
+/// One stream of requests to keep leases alive. Those that are here are carried out together, and answered in order,
+/// except that a lease which waits for a stalled log does not hold up the others.
 pub(super) struct KeepAlive<B> {
     messages: Messages<B>,
     /// The client has ended its side of the stream.
     has_all: bool,
-    asked: VecDeque<i64>,
+    asked: Vec<Unanswered>,
     round: Option<Round>,
     guard: Guard,
     node: Node,
@@ -200,7 +218,10 @@ where
                 match this.messages.poll_next::<LeaseKeepAliveRequest>(context)? {
                     Poll::Ready(Some(request)) => {
                         this.guard.lease(request.id)?;
-                        this.asked.push_back(request.id);
+                        this.asked.push(Unanswered {
+                            id: request.id,
+                            deadline: Instant::now() + this.timeout,
+                        });
                     }
                     Poll::Ready(None) => this.has_all = true,
                     Poll::Pending => break,
@@ -213,15 +234,19 @@ where
                         false => Poll::Pending,
                     };
                 }
-                let ids = std::mem::take(&mut this.asked).into();
+                let asked = std::mem::take(&mut this.asked);
                 let call = Call::of(this.caller.clone(), this.timeout);
-                this.round = Some(Box::pin(round(this.node.clone(), call, ids)));
+                this.round = Some(Box::pin(round(this.node.clone(), call, asked)));
             }
             if let Some(round) = &mut this.round {
                 let answers = ready!(round.as_mut().poll(context));
                 this.round = None;
+                let (answers, pending) = answers?;
+                this.asked.splice(..0, pending);
+                if answers.is_empty() {
+                    continue;
+                }
                 let mut data = BytesMut::new();
-                let answers = answers?;
                 for answer in &answers {
                     codec::put_prefix(&mut data, answer.encoded_len());
                     answer.encode_raw(&mut data);
@@ -233,45 +258,45 @@ where
     }
 }
 
-/// Keeps leases alive. Returns the answer for each, in their order.
+/// Keeps leases alive. Asks again for the pending ones, but for no longer than [`MAX_ROUND_DELAY`].
 async fn round(
     node: Node,
     call: Call,
-    ids: Vec<i64>,
-) -> Result<Vec<LeaseKeepAliveResponse>, Status> {
-    for id in &ids {
-        node.permit(&call, Asked::Renewal(*id)).await?;
+    asked: Vec<Unanswered>,
+) -> Result<(Vec<LeaseKeepAliveResponse>, Vec<Unanswered>), Status> {
+    for request in &asked {
+        node.permit(&call, Asked::Renewal(request.id)).await?;
     }
-    let until = Instant::now() + call.timeout;
+    let until = Instant::now() + MAX_ROUND_DELAY;
     // Take the revision before the renewal: the lease was alive then.
     let header: ResponseHeader = node.header(node.reader().view().revision);
-    let mut ttls = vec![None; ids.len()];
-    let mut open: Vec<usize> = (0..ids.len()).collect();
-    let mut asked = ids.clone();
-    while !open.is_empty() {
-        let renewed = node.keep_alive(&call, asked).await?;
-        for (&place, renewed) in open.iter().zip(renewed) {
+    let mut ttls = vec![None; asked.len()];
+    let mut open: Vec<usize> = (0..asked.len()).collect();
+    loop {
+        let ids = open.iter().map(|&index| asked[index].id).collect();
+        for (&index, renewed) in open.iter().zip(node.keep_alive(&call, ids).await?) {
             if let Renewed::Ttl(ttl) = renewed {
-                ttls[place] = Some(ttl);
+                ttls[index] = Some(ttl);
             }
         }
-        open.retain(|&place| ttls[place].is_none());
-        asked = open.iter().map(|&place| ids[place]).collect();
-        if !open.is_empty() {
-            if Instant::now() >= until {
-                // The end of the lease is stuck on its way to the log, so nobody can say whether it is alive.
-                return Err(error::TIMEOUT);
-            }
-            tokio::time::sleep(AGAIN).await;
+        open.retain(|&index| ttls[index].is_none());
+        if open.is_empty() || Instant::now() >= until {
+            break;
+        }
+        tokio::time::sleep(AGAIN).await;
+    }
+    let (mut responses, mut pending) = (Vec::new(), Vec::new());
+    for (request, ttl) in asked.into_iter().zip(ttls) {
+        match ttl {
+            Some(ttl) => responses.push(LeaseKeepAliveResponse {
+                header: Some(header),
+                id: request.id,
+                ttl,
+            }),
+            // A command about the lease is stuck on its way to the log, so nobody can say whether it is alive.
+            None if Instant::now() >= request.deadline => return Err(error::TIMEOUT),
+            None => pending.push(request),
         }
     }
-    let answers = ids
-        .into_iter()
-        .zip(ttls)
-        .map(|(id, ttl)| LeaseKeepAliveResponse {
-            header: Some(header),
-            id,
-            ttl: ttl.unwrap_or_default(),
-        });
-    Ok(answers.collect())
+    Ok((responses, pending))
 }

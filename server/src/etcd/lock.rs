@@ -6,12 +6,14 @@
 
 use bytes::Bytes;
 use proto::etcd::etcdserverpb::request_op::Request as Operation;
+use proto::etcd::etcdserverpb::response_op::Response;
 use proto::etcd::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest};
 use proto::etcd::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 
 use super::error::{self, Status};
 use super::follow::{self, Inside};
 use super::{Context, Outcome, Service};
+use crate::watch::end_of_prefix;
 
 /// Answers `Lock`, once the lock is held.
 pub(super) async fn lock(
@@ -27,7 +29,15 @@ pub(super) async fn lock(
         ..RangeRequest::default()
     };
     let prefix = follow::prefix(&request.name);
-    let oldest = || follow::operation(Operation::RequestRange(follow::oldest(&prefix)));
+    // Every member applies this transaction, so it only counts the queue, which needs no scan.
+    let count = || {
+        follow::operation(Operation::RequestRange(RangeRequest {
+            key: prefix.clone().into(),
+            range_end: end_of_prefix(&prefix).into(),
+            count_only: true,
+            ..RangeRequest::default()
+        }))
+    };
     let put = PutRequest {
         key: key.clone(),
         lease,
@@ -36,8 +46,8 @@ pub(super) async fn lock(
     let entered = inside
         .txn(TxnRequest {
             compare: vec![follow::created_at(&key, 0)],
-            success: vec![follow::operation(Operation::RequestPut(put)), oldest()],
-            failure: vec![follow::operation(Operation::RequestRange(own())), oldest()],
+            success: vec![follow::operation(Operation::RequestPut(put)), count()],
+            failure: vec![follow::operation(Operation::RequestRange(own())), count()],
         })
         .await?;
     let mut header = entered.header;
@@ -51,8 +61,8 @@ pub(super) async fn lock(
         created,
         is_kept: false,
     };
-    let first = follow::found(&entered, 1).first();
-    if first.is_some_and(|first| first.create_revision != created) {
+    let queue = entered.responses.get(1).and_then(|op| op.response.as_ref());
+    if !matches!(queue, Some(Response::ResponseRange(queue)) if queue.count == 1) {
         inside.wait_for_turn(&prefix, created).await?;
         // The lease may have ended meanwhile, and with it the key; and somebody may have made it again.
         let held = inside

@@ -67,6 +67,7 @@ pub(super) async fn alarm(
         }
         Ok(AlarmAction::Activate | AlarmAction::Deactivate) => {
             node.permit(&context.call, Asked::Root).await?;
+            context.guard.maintain()?;
             // A client that clears the alarm has just made room and will write at once. So read the new size now.
             node.admission().quota.look(&**node.engine());
             let is_corrupt = request.alarm() == AlarmType::Corrupt;

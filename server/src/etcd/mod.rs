@@ -58,9 +58,11 @@ pub(crate) use frames::Frames;
 use codec::Pieces;
 use defragment::Defragments;
 use ending::{Cuts, Ending};
+use guard::{Guard, Privilege};
 use offload::Offload;
 use unread::ListMemory;
 
+use crate::api_marker::Enforcement;
 use crate::http::Web;
 use crate::listen::{Arriving, Peer, Serve};
 use crate::login::{Caller, Login};
@@ -95,8 +97,10 @@ pub struct Options {
     pub max_learners: u64,
     /// The shortest time to live of a lease, in seconds.
     pub min_lease_ttl: i64,
-    /// Whether clients may not write where the resource API keeps its objects.
-    pub guards_objects: bool,
+    /// When `/registry/` is guarded.
+    pub guard: Enforcement,
+    /// Whether other members can reach this one.
+    pub has_peer_port: bool,
     /// Whether the client port has the resource API's certificates, for lack of its own. That authority also signs for
     /// kubelets and tenants, so only its administrators count here.
     pub borrows_tls: bool,
@@ -112,6 +116,8 @@ pub struct Service {
     hashes: Offload,
     /// Runs reads that are too long for a shard.
     long_reads: Arc<Offload>,
+    /// Searches long queues of lock waiters and election candidates, apart from other long reads.
+    queue_scans: Arc<Offload>,
     /// Memory of the answers that are sent while they are read, in KiB.
     list_memory: Arc<ListMemory>,
     defragments: Defragments,
@@ -151,7 +157,7 @@ const SNAPSHOTS: usize = 2;
 /// What a handler knows besides its request.
 pub(crate) struct Context {
     pub(crate) call: Call,
-    guard: guard::Guard,
+    guard: Guard,
     /// The length of the encoded request.
     pub(crate) received: usize,
     started: Instant,
@@ -262,20 +268,43 @@ fn millis(duration: Duration) -> f64 {
 }
 
 impl Service {
-    /// The guard of the keys that clients may not write.
-    fn guard(&self) -> guard::Guard {
-        guard::Guard::new(self.options.guards_objects)
+    /// The guard of `/registry/` for one client. If etcd's authentication is enabled, its roles apply as well.
+    fn guard_of(&self, peer: &Peer, caller: &Caller) -> Guard {
+        let (by_certificate, by_user) = (
+            self.privilege_of_certificate(peer),
+            self.privilege_of_user(caller),
+        );
+        Guard::new(
+            self.node.reader().clone(),
+            self.options.guard,
+            by_certificate,
+            by_user,
+        )
     }
 
-    /// The same, with the keys that one client may not read. If users must log in, their roles decide.
-    fn guard_of(&self, peer: &Peer, caller: &Caller) -> guard::Guard {
-        let is_admin = || peer.holder().is_some_and(|(user, _)| user.is_in(MASTERS));
-        let has_certificate =
-            || peer.certificate().is_some() && (!self.options.borrows_tls || is_admin());
-        let has_user = || !caller.name().is_empty() && self.node.reader().view().auth.is_enabled();
-        match self.guard() {
-            guard if !self.options.guards_objects || has_certificate() || has_user() => guard,
-            guard => guard.of_stranger(),
+    fn privilege_of_certificate(&self, peer: &Peer) -> Privilege {
+        if peer.certificate().is_none() {
+            return Privilege::Anonymous;
+        }
+        match peer.holder() {
+            Some((user, _)) if user.is_in(MASTERS) => Privilege::Admin,
+            _ if self.options.borrows_tls => Privilege::Anonymous,
+            Some((user, _)) if user.name == "root" => Privilege::Admin,
+            _ => Privilege::Authenticated,
+        }
+    }
+
+    fn privilege_of_user(&self, caller: &Caller) -> Privilege {
+        if caller.name().is_empty() {
+            return Privilege::Anonymous;
+        }
+        let view = self.node.reader().view();
+        if !view.auth.is_enabled() {
+            Privilege::Anonymous
+        } else if self.node.judge(caller, Asked::Root, &view.auth).is_ok() {
+            Privilege::Admin
+        } else {
+            Privilege::Authenticated
         }
     }
 
@@ -293,6 +322,7 @@ impl Service {
             stopping,
             hashes: Offload::new(HASHES),
             long_reads: Arc::new(Offload::new(LONG_READS)),
+            queue_scans: Arc::new(Offload::new(1)),
             list_memory: Arc::new(ListMemory::new(LIST_MEMORY_KIB)),
             defragments: Defragments::default(),
             snapshots: Arc::new(Semaphore::new(SNAPSHOTS)),
@@ -339,7 +369,10 @@ impl Service {
                 let open = |service: &Self, body, caller| service.watch(body, peer, caller);
                 self.stream(rpc, peer, request, open).await
             }
-            Rpc::LeaseKeepAlive => self.stream(rpc, peer, request, Self::keep_alive).await,
+            Rpc::LeaseKeepAlive => {
+                let open = |service: &Self, body, caller| service.keep_alive(body, peer, caller);
+                self.stream(rpc, peer, request, open).await
+            }
             Rpc::DeleteRange => boxed!(kv::delete_range),
             Rpc::RangeStream => boxed!(kv::range_stream),
             Rpc::Compact => boxed!(kv::compact),

@@ -35,7 +35,7 @@ const FRAGMENT: [u8; 2] = [0x38, 0x01];
 /// One stream: the request body that it reads and the pieces of the answer.
 pub struct Call<B> {
     caller: Caller,
-    guard: Guard,
+    guard: Option<Guard>,
     /// The watchers live on when there are no more requests.
     requests: Messages<B>,
     stream: Stream,
@@ -60,7 +60,7 @@ where
         let limit = stream.options().message_bytes;
         Self {
             caller,
-            guard: Guard::default(),
+            guard: None,
             requests: Messages::new(inbound, limit, method.clone()),
             stream,
             items: VecDeque::new(),
@@ -73,7 +73,10 @@ where
 
     /// The same behind a guard.
     pub(super) fn guarded(self, guard: Guard) -> Self {
-        Self { guard, ..self }
+        Self {
+            guard: Some(guard),
+            ..self
+        }
     }
 
     /// Reads requests for as long as there are any and the hub keeps up.
@@ -83,7 +86,7 @@ where
                 // An empty request is ignored.
                 Poll::Ready(Some(request)) => match request
                     .request_union
-                    .map(|request| understand(request, &self.caller, self.guard))
+                    .map(|request| understand(request, &self.caller, self.guard.as_ref()))
                 {
                     Some(crate::watch::Request::Progress)
                         if self.stream.tell_progress(&mut self.items) => {}
@@ -291,7 +294,11 @@ fn response(identity: &Identity, notice: &crate::watch::Notice) -> WatchResponse
     response
 }
 
-fn understand(request: RequestUnion, caller: &Caller, guard: Guard) -> crate::watch::Request {
+fn understand(
+    request: RequestUnion,
+    caller: &Caller,
+    guard: Option<&Guard>,
+) -> crate::watch::Request {
     use crate::watch::Request;
     match request {
         RequestUnion::CreateRequest(create) => {
@@ -302,7 +309,11 @@ fn understand(request: RequestUnion, caller: &Caller, guard: Guard) -> crate::wa
     }
 }
 
-fn understand_create(create: &WatchCreateRequest, caller: &Caller, guard: Guard) -> Create {
+fn understand_create(
+    create: &WatchCreateRequest,
+    caller: &Caller,
+    guard: Option<&Guard>,
+) -> Create {
     let leaves_out = |filter: FilterType| create.filters.contains(&(filter as i32));
     Create {
         caller: caller.clone(),
@@ -315,6 +326,8 @@ fn understand_create(create: &WatchCreateRequest, caller: &Caller, guard: Guard)
         with_previous: create.prev_kv,
         fragment: create.fragment,
         is_inside: false,
-        is_hidden: guard.read(&create.key, &create.range_end).is_err(),
+        rule: guard
+            .map(|guard| guard.watch_rule(&create.key, &create.range_end))
+            .unwrap_or_default(),
     }
 }

@@ -17,7 +17,8 @@ use std::sync::{Arc, Weak};
 use proto::peer::{HelloReply, HelloRequest, LogId, Remembered};
 use store::mutant::{self, Mutant};
 
-use super::memory::{Memory, Own};
+use super::authorization::Standing;
+use super::memory::{Memory, Own, REPLACE};
 use super::{Inbound, LinkError};
 use crate::config::HOLDFAST_VERSION;
 
@@ -25,6 +26,9 @@ use crate::config::HOLDFAST_VERSION;
 pub trait Myself: Send + Sync + 'static {
     /// The term it is in, and the newest entry in its log or its state.
     fn standing(&self) -> (u64, (u64, u64));
+
+    /// Whether another member was removed, and what is left of its part.
+    fn standing_of(&self, member: u64) -> Standing;
 
     /// The newest entry it has applied.
     fn applied(&self) -> Option<LogId>;
@@ -69,6 +73,42 @@ pub struct Starts {
     pub all: BTreeSet<u64>,
     /// The number of this start.
     pub newest: u64,
+}
+
+/// The low half of a number. It is 0 in the number that a snapshot restore leaves, and in no number of a start.
+const LOW_HALF: u64 = u32::MAX as u64;
+
+impl Starts {
+    /// The first number of a folder that is restored from a snapshot.
+    pub fn number_of_restore(random: u64) -> u64 {
+        (random & !LOW_HALF).max(LOW_HALF + 1)
+    }
+
+    /// The number of the next start. In a restored folder, all numbers have the same high half.
+    pub fn next_number(&self, random: u64) -> u64 {
+        self.restore()
+            .map_or(random, |restore| restore | (random & LOW_HALF))
+            | 1
+    }
+
+    fn restore(&self) -> Option<u64> {
+        self.all
+            .iter()
+            .copied()
+            .find(|number| number & LOW_HALF == 0)
+    }
+
+    /// Whether this folder was restored, and another member remembers one that came from another restore. Restores of one
+    /// backup with the same flags give the same ids, because each machine must arrive at them on its own.
+    fn is_of_other_restore(&self, remembered: &Remembered) -> bool {
+        let is_other = |restore| {
+            remembered
+                .starts
+                .iter()
+                .any(|start| start & !LOW_HALF != restore)
+        };
+        self.restore().is_some_and(is_other)
+    }
 }
 
 /// A greeting that has no answer yet.
@@ -159,6 +199,13 @@ impl Greeter {
             .hear_of_level(reply.level)
             .map_err(LinkError::Refused)?;
         let of_this = reply.known.iter().find(|one| one.member == self.member_id);
+        if of_this.is_some_and(|remembered| self.starts.is_of_other_restore(remembered)) {
+            // Nothing is wrong with this folder, so it is not quarantined. It waits for members of its own restore.
+            return Err(LinkError::Refused(format!(
+                "member {to:x} runs on another restore of the same backup; restore that member too. If the others are \
+                 healthy and only this member was to be repaired, {REPLACE}"
+            )));
+        }
         let lacking = of_this.and_then(|remembered| self.lacks(&*myself, remembered));
         let lost = lacking
             .map(|lacking| format!("its data folder was lost, or is an old copy: {lacking}"))

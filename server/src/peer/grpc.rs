@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
@@ -58,6 +58,8 @@ struct Shared {
     greeter: Arc<Greeter>,
     metrics: Arc<Metrics>,
     connector: Arc<dyn Connector>,
+    /// For each member, since when a connection to it has been up. Every connection that is up holds the value.
+    connected_since: Mutex<BTreeMap<u64, Weak<Instant>>>,
 }
 
 impl Shared {
@@ -75,6 +77,15 @@ impl Shared {
             }
         }
         request
+    }
+
+    /// Counts a member as connected for as long as the result is held.
+    fn hold_connected(&self, to: u64) -> Arc<Instant> {
+        let mut all = self.connected_since.lock();
+        let since = all.get(&to).and_then(Weak::upgrade);
+        let since = since.unwrap_or_else(|| Arc::new(Instant::now()));
+        all.insert(to, Arc::downgrade(&since));
+        since
     }
 
     /// Makes a connection to a member, and greets it.
@@ -133,6 +144,7 @@ impl Grpc {
                 greeter,
                 metrics,
                 connector,
+                connected_since: Mutex::default(),
             }),
             controls: Mutex::default(),
         }
@@ -162,6 +174,16 @@ impl Transport for Grpc {
             .entry(to)
             .or_insert_with(|| self.new_link(to, "control"));
         link.clone()
+    }
+
+    fn connected_for(&self, to: u64) -> Duration {
+        let since = self
+            .shared
+            .connected_since
+            .lock()
+            .get(&to)
+            .and_then(Weak::upgrade);
+        since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 }
 
@@ -394,6 +416,7 @@ async fn keep_up(
                     );
                 }
                 (pause, is_told) = (FIRST_PAUSE, false);
+                let _connected = shared.hold_connected(to);
                 sender.send_replace(Some(channel));
                 tokio::select! {
                     _ = connection => {}

@@ -35,7 +35,7 @@ const OLD: &str = "remembered.json.old";
 pub const FILES: [&str; 3] = [SPARE, OLD, FILE];
 
 /// What to do with a member whose data are lost.
-pub(crate) const REPLACE: &str = "replace this one: etcdctl member remove, etcdctl member add, then start it with an empty data folder and --initial-cluster-state=existing";
+pub(crate) const REPLACE: &str = "replace this one: etcdctl member remove, etcdctl member add, then start it with a new data folder and --initial-cluster-state=existing; keep the old folder until you are sure that no data is missing";
 
 /// Starts that are remembered of one member. There are several only if copies of its folder were started.
 const STARTS: usize = 16;

@@ -3,11 +3,13 @@
 //! - `addresses`: where each member is reached.
 //! - `memory`: what is remembered of each. `greeting`: how a member finds out that it lost its data.
 //! - `grpc`: the calling side over gRPC. `serve`: the answering side. `identity`: whether a caller is who it says.
+//! - `authorization`: what a caller may do.
 //!
 //! The trait [`Peer`] is both the caller's view of a remote member and what answers on the local one. So a simulated
 //! network can stand between two nodes as the real one does.
 
 pub mod addresses;
+pub mod authorization;
 pub mod greeting;
 pub mod grpc;
 pub mod identity;
@@ -16,6 +18,7 @@ pub mod serve;
 
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use futures_util::Stream;
 use proto::peer::{
@@ -25,6 +28,7 @@ use proto::peer::{
     VoteReply, VoteRequest,
 };
 
+use self::authorization::Authorized;
 use self::greeting::Myself;
 use crate::node::BoxFuture;
 
@@ -43,6 +47,12 @@ pub enum LinkError {
     /// The member refused, and did nothing.
     #[error("refused: {0}")]
     Refused(String),
+    /// The member refused, and did nothing, because the caller with this id was removed.
+    #[error(
+        "member {0:x} was removed from the cluster; to bring it back, add it again (etcdctl member add), and start it with \
+         an empty data folder and --initial-cluster-state=existing"
+    )]
+    Removed(u64),
     /// The connection broke or the answer makes no sense: what was asked may have been done.
     #[error("the link broke: {0}")]
     Broken(String),
@@ -110,6 +120,11 @@ pub trait Transport: Send + Sync + 'static {
 
     /// The link for short questions, shared by all callers.
     fn control(&self, to: u64) -> Arc<dyn Peer>;
+
+    /// For how long there has been at least one connection to a member, without a break.
+    fn connected_for(&self, _to: u64) -> Duration {
+        Duration::ZERO
+    }
 }
 
 /// The transport of a node without other members.
@@ -197,9 +212,14 @@ impl Inbound {
         let _ = self.local.set((local.clone(), local));
     }
 
-    /// What answers peers; none while the node is starting.
-    pub fn local(&self) -> Option<Arc<dyn Peer>> {
-        self.local.get().map(|(local, _)| local.clone())
+    /// What answers the member with this id; none while the node is starting.
+    pub fn local(&self, caller: u64) -> Option<Arc<dyn Peer>> {
+        let (local, myself) = self.local.get()?.clone();
+        Some(Arc::new(Authorized {
+            caller,
+            local,
+            myself,
+        }))
     }
 
     /// This member's own data; none while the node is starting.

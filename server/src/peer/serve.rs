@@ -1,7 +1,8 @@
 //! Answers peers on the peer port: checks who calls, and passes the requests on.
 //!
-//! A peer is refused if it is of another cluster, calls another member, was removed, or shows a certificate that does not
-//! belong to the member that it claims to be (`identity`). An unknown peer may only send raft's own messages: it may have
+//! A peer is refused if it is of another cluster, calls another member, claims to be this member, shows a certificate that
+//! does not belong to the member that it claims to be (`identity`), or was removed (`authorization`). An unknown peer may only
+//! send raft's own messages: it may have
 //! been added, and even lead by now, while this member was away, and this member hears of that in no other way. Each such
 //! peer is logged once.
 
@@ -149,26 +150,12 @@ impl listen::Serve for PeerService {
 impl Answering {
     /// Checks who calls. Returns what answers for this member.
     fn admit<T>(&self, request: &Request<T>) -> Result<Arc<dyn Peer>, Status> {
-        self.admit_any(request, false)
-    }
-
-    /// As [`Answering::admit`], but lets a removed member pass: it may lead until another one does.
-    fn admit_leader<T>(&self, request: &Request<T>) -> Result<Arc<dyn Peer>, Status> {
-        self.admit_any(request, true)
-    }
-
-    fn admit_any<T>(
-        &self,
-        request: &Request<T>,
-        may_be_removed: bool,
-    ) -> Result<Arc<dyn Peer>, Status> {
         let id = |name| id(request, name);
         let (Some(cluster), Some(from), Some(to)) = (id(CLUSTER), id(FROM), id(TO)) else {
             return Err(Status::failed_precondition(
                 "this is the peer port of a Holdfast member; clients use its client port",
             ));
         };
-        let mut code = Code::FailedPrecondition;
         let refusal = if cluster != self.cluster_id {
             // Both ends log it, so it names both.
             Some(format!(
@@ -181,18 +168,15 @@ impl Answering {
                 "member {from:x} calls member {to:x}, but this address belongs to member {:x}",
                 self.member_id
             ))
-        } else if self.addresses.has_removed(from) && !may_be_removed {
-            code = REMOVED;
+        } else if from == self.member_id {
             Some(format!(
-                "member {from:x} was removed from the cluster; to bring it back, add it again (etcdctl member add), and \
-                 start it with an empty data folder and --initial-cluster-state=existing"
+                "the caller claims to be member {from:x}, which is the member that it calls"
             ))
         } else {
             self.impostor(from, request)
         };
         if let Some(reason) = refusal {
-            let refused = self.refuse(from, reason);
-            return Err(Status::new(code, refused.message()));
+            return Err(self.refuse(from, reason));
         }
         let is_removed = self.addresses.has_removed(from);
         if !is_removed && !self.addresses.knows(from) && self.is_news(from, "unknown") {
@@ -203,7 +187,7 @@ impl Answering {
             );
         }
         self.inbound
-            .local()
+            .local(from)
             .ok_or_else(|| Status::failed_precondition("the member is starting"))
     }
 
@@ -218,7 +202,10 @@ impl Answering {
     fn admit_member<T>(&self, request: &Request<T>) -> Result<Arc<dyn Peer>, Status> {
         let local = self.admit(request)?;
         match id(request, FROM) {
-            Some(from) if self.addresses.knows(from) => Ok(local),
+            // `local` refuses a removed member, with the code for that.
+            Some(from) if self.addresses.knows(from) || self.addresses.has_removed(from) => {
+                Ok(local)
+            }
             from => {
                 let from = from.unwrap_or_default();
                 let reason = format!("member {from:x} is not known here");
@@ -236,6 +223,16 @@ impl Answering {
             );
         }
         Status::failed_precondition(reason)
+    }
+
+    /// The status for a call that failed.
+    fn status(&self, error: LinkError) -> Status {
+        match error {
+            LinkError::Removed(from) => {
+                Status::new(REMOVED, self.refuse(from, error.to_string()).message())
+            }
+            other => status(other),
+        }
     }
 
     /// Whether this was not logged about the peer before.
@@ -279,13 +276,8 @@ impl<T: Send + 'static> MapWhileOk<T> for Streaming<T> {
 
 type Replies<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-fn replies<T: Send + 'static>(
-    answers: Result<Answers<T>, LinkError>,
-) -> Result<Response<Replies<T>>, Status> {
-    let answers = answers.map_err(status)?;
-    Ok(Response::new(Box::pin(
-        answers.map(|answer| answer.map_err(status)),
-    )))
+fn replies<T: Send + 'static>(answers: Answers<T>) -> Response<Replies<T>> {
+    Response::new(Box::pin(answers.map(|answer| answer.map_err(status))))
 }
 
 #[tonic::async_trait]
@@ -298,19 +290,30 @@ impl Protocol for Answering {
         &self,
         request: Request<Streaming<AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
-        let local = self.admit_leader(&request)?;
-        replies(local.append(requests(request)).await)
+        let local = self.admit(&request)?;
+        Ok(replies(
+            local
+                .append(requests(request))
+                .await
+                .map_err(|error| self.status(error))?,
+        ))
     }
 
     async fn hello(&self, request: Request<HelloRequest>) -> Result<Response<HelloReply>, Status> {
         let local = self.admit(&request)?;
-        let answer = local.hello(request.into_inner()).await.map_err(status)?;
+        let answer = local
+            .hello(request.into_inner())
+            .await
+            .map_err(|error| self.status(error))?;
         Ok(Response::new(answer))
     }
 
     async fn vote(&self, request: Request<VoteRequest>) -> Result<Response<VoteReply>, Status> {
         let local = self.admit(&request)?;
-        let answer = local.vote(request.into_inner()).await.map_err(status)?;
+        let answer = local
+            .vote(request.into_inner())
+            .await
+            .map_err(|error| self.status(error))?;
         Ok(Response::new(answer))
     }
 
@@ -318,9 +321,9 @@ impl Protocol for Answering {
         &self,
         request: Request<TransferLeaderRequest>,
     ) -> Result<Response<TransferLeaderReply>, Status> {
-        let local = self.admit_leader(&request)?;
+        let local = self.admit(&request)?;
         let answer = local.transfer_leader(request.into_inner()).await;
-        Ok(Response::new(answer.map_err(status)?))
+        Ok(Response::new(answer.map_err(|error| self.status(error))?))
     }
 
     async fn read_index(
@@ -329,13 +332,13 @@ impl Protocol for Answering {
     ) -> Result<Response<ReadIndexReply>, Status> {
         let local = self.admit_member(&request)?;
         let answer = local.read_index(request.into_inner()).await;
-        Ok(Response::new(answer.map_err(status)?))
+        Ok(Response::new(answer.map_err(|error| self.status(error))?))
     }
 
     async fn hash(&self, request: Request<HashRequest>) -> Result<Response<HashReply>, Status> {
         let local = self.admit_member(&request)?;
         let answer = local.hash(request.into_inner()).await;
-        Ok(Response::new(answer.map_err(status)?))
+        Ok(Response::new(answer.map_err(|error| self.status(error))?))
     }
 
     async fn health(
@@ -344,7 +347,7 @@ impl Protocol for Answering {
     ) -> Result<Response<HealthReply>, Status> {
         let local = self.admit_member(&request)?;
         let answer = local.health(request.into_inner()).await;
-        Ok(Response::new(answer.map_err(status)?))
+        Ok(Response::new(answer.map_err(|error| self.status(error))?))
     }
 
     async fn leases(
@@ -353,7 +356,7 @@ impl Protocol for Answering {
     ) -> Result<Response<LeasesReply>, Status> {
         let local = self.admit_member(&request)?;
         let answer = local.leases(request.into_inner()).await;
-        Ok(Response::new(answer.map_err(status)?))
+        Ok(Response::new(answer.map_err(|error| self.status(error))?))
     }
 
     async fn forward(
@@ -361,7 +364,12 @@ impl Protocol for Answering {
         request: Request<Streaming<ForwardRequest>>,
     ) -> Result<Response<Self::ForwardStream>, Status> {
         let local = self.admit_member(&request)?;
-        replies(local.forward(requests(request)).await)
+        Ok(replies(
+            local
+                .forward(requests(request))
+                .await
+                .map_err(|error| self.status(error))?,
+        ))
     }
 
     async fn snapshot(
@@ -369,7 +377,12 @@ impl Protocol for Answering {
         request: Request<Streaming<SnapshotRequest>>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
         let local = self.admit(&request)?;
-        replies(local.snapshot(requests(request)).await)
+        Ok(replies(
+            local
+                .snapshot(requests(request))
+                .await
+                .map_err(|error| self.status(error))?,
+        ))
     }
 
     async fn members(&self, _: Request<MembersRequest>) -> Result<Response<MembersReply>, Status> {

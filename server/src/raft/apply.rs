@@ -13,6 +13,7 @@ use store::{Auth, Entry, Machine, SnapshotName, StateEngine, StoreError};
 use tokio::sync::oneshot;
 
 use super::Core;
+use crate::api_marker;
 use crate::exec::{Queue, Work};
 use crate::node::CallError;
 
@@ -123,6 +124,8 @@ pub struct ApplyWorker {
     queue: Arc<Queue<Job>>,
     /// Users and roles, as the hub last heard of them.
     auth: Arc<Auth>,
+    /// The same for the marker of the Kubernetes API.
+    is_marked: bool,
     /// The oldest readable revision, as last told to the sweep.
     compacted: i64,
     /// The cluster's level, as last written to the process log.
@@ -139,6 +142,7 @@ impl ApplyWorker {
             Self {
                 level: machine.level(),
                 auth: core.reader.view().auth.clone(),
+                is_marked: api_marker::is_set(&core.reader.view()),
                 machine,
                 core,
                 queue: queue.clone(),
@@ -203,8 +207,10 @@ impl ApplyWorker {
 
     /// Looks whether rights have changed, and tells the hub: some watchers may have to end.
     fn look_at_rights(&mut self) {
-        let auth = &self.core.reader.view().auth;
-        if !Arc::ptr_eq(auth, &self.auth) {
+        let view = self.core.reader.view();
+        let (auth, is_marked) = (&view.auth, api_marker::is_set(&view));
+        if !Arc::ptr_eq(auth, &self.auth) || is_marked != self.is_marked {
+            self.is_marked = is_marked;
             self.auth = auth.clone();
             self.core.set_enforces_rights(auth.is_enabled());
             self.core.hub.rights_changed();

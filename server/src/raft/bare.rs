@@ -57,7 +57,7 @@ pub(crate) fn node(admission: Admission) -> (Node, Arc<Core>) {
         metrics: Arc::new(Metrics::new(false)),
         admission: Arc::new(admission),
         applied: (machine.applied(), machine.membership().clone()),
-        lease_grace: std::time::Duration::ZERO,
+        election_timeout: std::time::Duration::ZERO,
         on_quarantine: Box::new(|_| {}),
     });
     (Node::new(core.clone(), Arc::new(Nobody)), core)

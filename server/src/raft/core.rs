@@ -17,6 +17,7 @@ use store::{
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
+use super::connectivity::Connectivity;
 use super::health::Connections;
 use super::holds::Holds;
 use super::leases::Renewals;
@@ -80,6 +81,7 @@ pub struct Core {
     enforces_rights: AtomicBool,
     /// Which members answer this one, while it leads.
     pub(super) connections: Connections,
+    pub(super) connectivity: Arc<Connectivity>,
     /// Other members whose disks are fit for a leader, as of their last greetings.
     fit_to_lead: Mutex<BTreeSet<u64>>,
     /// When the leader was last heard from, in milliseconds.
@@ -122,8 +124,7 @@ pub(crate) struct Parts {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) applied: (Option<LogId>, StoredMembership),
-    /// How much longer leases live after a change of the leader.
-    pub(crate) lease_grace: Duration,
+    pub(crate) election_timeout: Duration,
     pub(crate) on_quarantine: OnQuarantine,
 }
 
@@ -134,6 +135,10 @@ impl Core {
             member_id: parts.member_id,
             boot: parts.boot,
             newest_level: parts.newest_level,
+            connectivity: Arc::new(Connectivity::new(
+                parts.clock.clone(),
+                parts.election_timeout,
+            )),
             clock: parts.clock,
             enforces_rights: AtomicBool::new(parts.reader.view().auth.is_enabled()),
             engine: Arc::new(parts.reader.swap_engine()),
@@ -145,7 +150,7 @@ impl Core {
             admission: parts.admission,
             proposals: Proposals::default(),
             reads: Reads::default(),
-            lessor: Lessor::new(parts.lease_grace),
+            lessor: Lessor::new(parts.election_timeout),
             renewals: Renewals::default(),
             sessions: Sessions::default(),
             sweeps: Sweeps::default(),

@@ -35,8 +35,11 @@ const UNFIT: Duration = Duration::from_secs(1);
 /// Between two attempts to hand leadership on.
 const HAND_ON_AGAIN: Duration = Duration::from_secs(10);
 
+/// How long a removed member goes on, so that it can answer the request that removed it.
+const EXIT_DELAY: Duration = Duration::from_millis(300);
+
 /// What a removed member is told.
-pub(super) const REMOVED: &str = "this member was removed from the cluster; its data folder is of no use any more. To have it join \
+pub(super) const REMOVED: &str = "this member was removed from the cluster; it cannot rejoin with this data folder. To have it join \
     again, add it as a new member (etcdctl member add) and start it with an empty data folder and \
     --initial-cluster-state=existing";
 
@@ -90,9 +93,15 @@ pub(super) async fn follow_metrics<R: AsyncRuntime>(driver: Arc<Driver<R>>) {
             let is_stopping = driver.stopping.load(Ordering::Acquire)
                 || driver.core.admission.space.is_stopping();
             if !is_stopping {
+                let state = driver.raft.metrics().borrow_watched().running_state.clone();
+                let reason = state
+                    .err()
+                    .map_or("the lines before say why".to_owned(), |fatal| {
+                        fatal.to_string()
+                    });
                 driver
                     .core
-                    .stop_for("consensus ended by itself; the lines before say why".to_owned());
+                    .stop_for(format!("consensus ended by itself: {reason}"));
             }
             return;
         }
@@ -102,7 +111,7 @@ pub(super) async fn follow_metrics<R: AsyncRuntime>(driver: Arc<Driver<R>>) {
 /// Flushes when the log has grown, drops log that nobody needs, and ends calls whose time is up.
 pub(super) async fn look_after<R: AsyncRuntime>(driver: Arc<Driver<R>>) {
     let mut asked: u64 = 0;
-    let (mut told, mut ticks) = (None, 0);
+    let (mut told, mut dropped_since, mut ticks) = (None, None, 0);
     loop {
         R::sleep(TICK).await;
         // A stopping member loses touch with the others: that is not worth a warning.
@@ -113,8 +122,13 @@ pub(super) async fn look_after<R: AsyncRuntime>(driver: Arc<Driver<R>>) {
         driver.core.proposals.look_at_held();
         driver.give_up();
         driver.hand_on();
-        driver.tell_members(&mut told);
-        health::note::<R>(&driver.raft, &driver.core, driver.patience);
+        driver.tell_members(&mut told, &mut dropped_since);
+        health::note::<R>(
+            &driver.raft,
+            &driver.core,
+            &*driver.transport,
+            driver.patience,
+        );
         ticks = (ticks + 1) % REMEMBER;
         if ticks == 0 {
             driver.memory.save_soon();
@@ -238,7 +252,7 @@ impl<R: AsyncRuntime> Driver<R> {
     }
 
     /// Reports the table of members when it has changed, and stops this member once it is removed.
-    fn tell_members(&self, told: &mut Option<u64>) {
+    fn tell_members(&self, told: &mut Option<u64>, dropped_since: &mut Option<Duration>) {
         let members = self.core.reader.view().members.clone();
         if *told == Some(members.version()) {
             return;
@@ -260,9 +274,13 @@ impl<R: AsyncRuntime> Driver<R> {
         let is_dropped = || {
             let is_silent = self.core.silence() > self.patience;
             !self.core.is_leader()
-                && membership::can_be_spared::<R>(&self.raft, own, &members, is_silent)
+                && membership::can_be_spared::<R>(&self.raft, &self.core, &members, is_silent)
         };
-        if members.is_removed(self.core.member_id) && is_dropped() {
+        let now = self.core.clock.now();
+        if members.is_removed(own)
+            && is_dropped()
+            && now >= *dropped_since.get_or_insert(now) + EXIT_DELAY
+        {
             self.core.stop_for(REMOVED.to_owned());
         } else if members.is_removed(own) || nodes.iter().any(|id| members.is_removed(*id)) {
             // Look again at the next tick.
@@ -340,6 +358,11 @@ impl<R: AsyncRuntime> Control for Driver<R> {
     fn lease_left(&self, id: i64) -> BoxFuture<Result<Option<LeaseLeft>, CallError>> {
         let (core, transport) = (self.core.clone(), self.transport.clone());
         Box::pin(async move { leases::left::<R>(&core, &*transport, id).await })
+    }
+
+    fn wait_until_demoted(&self, id: u64, until: Duration) -> BoxFuture<Result<(), CallError>> {
+        let core = self.core.clone();
+        Box::pin(async move { membership::wait_until_demoted::<R>(&core, id, until).await })
     }
 
     fn move_leader(&self, to: u64) -> BoxFuture<Result<(), MoveError>> {

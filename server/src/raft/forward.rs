@@ -157,6 +157,15 @@ impl Forwarder {
                 let opened = again.forward(Box::pin(stream::iter(sent)));
                 carry::<R>(&core, leader, opened, &carried).await;
             }
+            if error == CallError::LeaderChanged
+                && carried
+                    .firsts
+                    .lock()
+                    .as_ref()
+                    .is_some_and(|firsts| !firsts.is_empty())
+            {
+                core.connectivity.forward_failed(leader);
+            }
             carried.end(&error);
         }));
         Open {
@@ -177,7 +186,7 @@ async fn carry<R: AsyncRuntime>(
     let mut answers = match until_deposed::<R, _>(core, leader, opened).await {
         Some(Ok(answers)) => answers,
         // Nothing was sent, or nothing was done with it.
-        Some(Err(LinkError::NotConnected(_) | LinkError::Refused(_))) => {
+        Some(Err(LinkError::NotConnected(_) | LinkError::Refused(_) | LinkError::Removed(_))) => {
             return CallError::NoLeader;
         }
         Some(Err(LinkError::Broken(_))) | None => return unknown(),

@@ -20,7 +20,14 @@ const ANSWER: Duration = Duration::from_secs(2);
 pub(crate) struct Connections(Mutex<BTreeMap<u64, Duration>>);
 
 /// Notes who answers. Silence longer than `patience` breaks a connection.
-pub(super) fn note<R: AsyncRuntime>(raft: &RaftOf<R>, core: &Core, patience: Duration) {
+///
+/// As in etcd, a connection is as old as the transport's. The first heartbeat may be answered long after a member serves.
+pub(super) fn note<R: AsyncRuntime>(
+    raft: &RaftOf<R>,
+    core: &Core,
+    transport: &dyn Transport,
+    patience: Duration,
+) {
     let now = core.clock.now();
     let receiver = raft.metrics();
     let metrics = receiver.borrow_watched();
@@ -29,7 +36,9 @@ pub(super) fn note<R: AsyncRuntime>(raft: &RaftOf<R>, core: &Core, patience: Dur
     connections.retain(|id, _| heartbeats.is_some_and(|all| all.contains_key(id)));
     for (&id, answered) in heartbeats.into_iter().flatten() {
         if answered.is_some_and(|at| at.elapsed() < patience) {
-            connections.entry(id).or_insert(now);
+            connections
+                .entry(id)
+                .or_insert_with(|| now.saturating_sub(transport.connected_for(id)));
         } else {
             connections.remove(&id);
         }

@@ -19,8 +19,9 @@ use store::log::Log;
 use tokio::sync::mpsc;
 
 use super::take_snapshot::Incoming;
-use super::{Core, RaftOf, compare, health, leases, past, take_snapshot, wire};
+use super::{Core, RaftOf, compare, health, leases, membership, past, take_snapshot, wire};
 use crate::node::BoxFuture;
+use crate::peer::authorization::Standing;
 use crate::peer::greeting::{Greeter, Myself, too_old};
 use crate::peer::{Answers, LinkError, Peer, Requests};
 
@@ -162,6 +163,7 @@ impl<R: AsyncRuntime> Local<R> {
             applied: self.applied(),
             unfit_to_lead: self.core.unfit_to_lead().is_some(),
             level: self.core.level(),
+            unreachable_leader: self.core.connectivity.unreachable_leader(),
         })
     }
 }
@@ -179,6 +181,22 @@ impl<R: AsyncRuntime> Myself for Local<R> {
         (term, (last.term, last.index))
     }
 
+    fn standing_of(&self, member: u64) -> Standing {
+        let view = self.core.reader.view();
+        if !view.members.is_removed(member) {
+            return Standing::Current;
+        }
+        if membership::is_needed_for_quorum::<R>(&self.raft, &self.core, member, &view.members) {
+            return Standing::NeededForQuorum;
+        }
+        match self.log.vote() {
+            Some(vote) if vote.committed && vote.voted_for == Some(member) => {
+                Standing::Leading(vote.term)
+            }
+            _ => Standing::Removed,
+        }
+    }
+
     fn applied(&self) -> Option<LogId> {
         self.core.applied().0.map(|applied| LogId {
             term: applied.term,
@@ -191,11 +209,9 @@ impl<R: AsyncRuntime> Myself for Local<R> {
     }
 
     fn hear_of_removal(&self, by: u64) {
-        // A member that has applied something hears of its removal from the log, and may be needed until then.
-        if self.core.applied().0.is_none() {
-            self.core
-                .stop_for(format!("{} (says member {by:x})", super::driver::REMOVED));
-        }
+        // No member says so while this one is needed for a quorum. If it was away, the log will not tell it any more.
+        self.core
+            .stop_for(format!("{} (says member {by:x})", super::driver::REMOVED));
     }
 
     fn level(&self) -> u32 {

@@ -30,7 +30,8 @@ pub(super) fn successor<R: AsyncRuntime>(
 
 /// Hands leadership to another member, if this one leads.
 pub(super) async fn hand_over<R: AsyncRuntime>(raft: &RaftOf<R>, core: &Core) {
-    let to = successor::<R>(raft, core, |_| true);
+    let members = core.reader.view().members.clone();
+    let to = successor::<R>(raft, core, |id| !members.is_removed(id));
     let Some(to) = to.filter(|_| core.is_leader()) else {
         return;
     };

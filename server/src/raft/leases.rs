@@ -14,7 +14,7 @@ use futures_util::task::AtomicWaker;
 use openraft::AsyncRuntime;
 use parking_lot::Mutex;
 use proto::command::command::Op;
-use proto::command::{Command, LeaseCheckpoints, LeaseExpiry};
+use proto::command::{Command, LeaseCheckpoints};
 use proto::etcd::etcdserverpb::LeaseCheckpoint;
 use proto::peer::{LeasesReply, LeasesRequest, leases_reply};
 use store::mutant::{self, Mutant};
@@ -104,6 +104,17 @@ impl Renewals {
         Ok(waiting)
     }
 
+    /// Puts requests back at the front of the queue.
+    fn put_back(&self, wishes: Vec<Wish>) {
+        let mut state = self.state.lock();
+        if state.is_closed {
+            drop(state);
+            return answer(wishes, &Err(CallError::Stopped));
+        }
+        state.leases += wishes.iter().map(|wish| wish.ids.len()).sum::<usize>();
+        state.waiting.splice(..0, wishes);
+    }
+
     /// Takes nothing more, and answers those who wait.
     pub(crate) fn close(&self, error: &CallError) {
         let waiting = {
@@ -161,19 +172,17 @@ fn answer(wishes: Vec<Wish>, outcome: &Outcome) {
 pub(super) async fn run<R: AsyncRuntime>(core: Arc<Core>, transport: Arc<dyn Transport>) {
     while let Some(wishes) = core.renewals.next().await {
         let ids: Vec<i64> = wishes.iter().flat_map(|wish| &wish.ids).copied().collect();
-        let until = wishes.iter().map(|wish| wish.deadline).min();
-        let until = until.unwrap_or_default();
-        let outcome = loop {
-            let error = match renew::<R>(&core, &*transport, &ids).await {
-                Err(error) if error != CallError::Stopped => error,
-                outcome => break outcome,
-            };
-            if core.clock.now() >= until {
-                break Err(error);
+        match renew::<R>(&core, &*transport, &ids).await {
+            Err(error) if error != CallError::Stopped => {
+                // The next round takes along those who have come meanwhile, so that their deadlines move as well.
+                let now = core.clock.now();
+                let (late, rest) = wishes.into_iter().partition(|wish| wish.deadline <= now);
+                answer(late, &Err(error));
+                core.renewals.put_back(rest);
+                R::sleep(PAUSE).await;
             }
-            R::sleep(PAUSE).await;
-        };
-        answer(wishes, &outcome);
+            outcome => answer(wishes, &outcome),
+        }
     }
 }
 
@@ -193,8 +202,8 @@ async fn renew<R: AsyncRuntime>(core: &Core, transport: &dyn Transport, ids: &[i
     Ok(reply
         .renewed
         .iter()
-        .map(|one| match one.is_ending {
-            true => Renewed::Ending,
+        .map(|one| match one.is_pending {
+            true => Renewed::Pending,
             false => Renewed::Ttl(one.ttl),
         })
         .collect())
@@ -233,12 +242,13 @@ async fn renew_here(core: &Core, ids: &[i64]) -> Outcome {
     if !mutant::is_on(Mutant::RenewalBeforeApply) {
         renewals = renew();
     }
-    let noted: Vec<(i64, i64)> = (ids.iter().zip(&renewals))
-        .filter(|(_, renewal)| matches!(renewal, Renewal::Renewed { is_noted: true, .. }))
-        .map(|(&id, _)| (id, 0))
-        .collect();
-    for part in noted.chunks(NOTED_AT_ONCE) {
-        propose(core, note(term, part)).await?;
+    // Nobody waits for the log here: on a stalled disk, that would hold up the keep-alives of all other leases.
+    if renewals.contains(&Renewal::Checkpointed) {
+        let to_clear = core.lessor.checkpoints_to_clear(ids, now);
+        for part in to_clear.chunks(NOTED_AT_ONCE) {
+            let cleared: Vec<_> = part.iter().map(|&id| (id, 0)).collect();
+            submit(core, note(term, &cleared));
+        }
     }
     core.follow_leadership();
     if core.lessor.term() != Some(term) {
@@ -251,9 +261,9 @@ async fn renew_here(core: &Core, ids: &[i64]) -> Outcome {
     renewals
         .iter()
         .map(|renewal| match *renewal {
-            Renewal::Renewed { ttl, .. } => Ok(Renewed::Ttl(ttl)),
+            Renewal::Renewed { ttl } => Ok(Renewed::Ttl(ttl)),
             Renewal::Unknown => Ok(Renewed::Ttl(0)),
-            Renewal::Ending => Ok(Renewed::Ending),
+            Renewal::Ending | Renewal::Checkpointed => Ok(Renewed::Pending),
             Renewal::NotLeading => Err(CallError::LeaderChanged),
         })
         .collect()
@@ -267,22 +277,18 @@ fn note(term: u64, left: &[(i64, i64)]) -> Op {
     })
 }
 
-fn command(core: &Core, op: Op) -> Command {
-    Command {
+/// Proposes a command of the leader itself. Nobody waits for the outcome: the lessor asks again if it had no effect.
+fn submit(core: &Core, op: Op) {
+    let command = Command {
         member: core.member_id,
         boot: core.boot,
         op: Some(op),
         ..Command::default()
-    }
-}
-
-/// Puts a command of the leader's own through consensus.
-async fn propose(core: &Core, op: Op) -> Result<(), CallError> {
-    let now = core.clock.now();
-    let waiting = core
-        .proposals
-        .submit(command(core, op), now, COMMAND, None)?;
-    waiting.await.result.map(drop)
+    };
+    drop(
+        core.proposals
+            .submit(command, core.clock.now(), COMMAND, None),
+    );
 }
 
 /// How much time a lease has left, by the leader; none if there is no such lease.
@@ -343,11 +349,11 @@ pub(super) async fn answer_peer(
             .map(|one| match one {
                 Renewed::Ttl(ttl) => leases_reply::Renewed {
                     ttl,
-                    is_ending: false,
+                    is_pending: false,
                 },
-                Renewed::Ending => leases_reply::Renewed {
+                Renewed::Pending => leases_reply::Renewed {
                     ttl: 0,
-                    is_ending: true,
+                    is_pending: true,
                 },
             })
             .collect();
@@ -369,21 +375,16 @@ pub(super) async fn look_after<R: AsyncRuntime>(core: Arc<Core>) {
         R::sleep(LOOK).await;
         core.follow_leadership();
         let now = core.clock.now();
-        let submit = |op| {
-            core.proposals
-                .submit(command(&core, op), now, COMMAND, None)
-        };
-        if let Some((term, over)) = core.lessor.over(now, ENDED_AT_ONCE) {
+        if let Some(over) = core.lessor.over(now, ENDED_AT_ONCE) {
             core.metrics.leases_expired.inc_by(over.len() as u64);
-            for id in over {
-                // Nobody waits for the outcome: if it has no effect, `over` names the lease again.
-                drop(submit(Op::LeaseExpiry(LeaseExpiry { id, term })));
+            for expiry in over {
+                submit(&core, Op::LeaseExpiry(expiry));
             }
         }
         if let Some((term, left)) = core.lessor.checkpoints(now, NOTED_AT_ONCE)
             && !left.is_empty()
         {
-            drop(submit(note(term, &left)));
+            submit(&core, note(term, &left));
         }
     }
 }

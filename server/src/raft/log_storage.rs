@@ -159,7 +159,12 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogReader {
         start: u64,
         end: u64,
     ) -> Result<Vec<RaftEntry>, io::Error> {
-        let entries = self.log.entries(start..end, READ_BYTES).map_err(damaged)?;
+        let entries = match self.log.entries(start..end, READ_BYTES) {
+            // Only replication reads here. A task that openraft has replaced or is closing may still ask for entries that
+            // were purged or truncated since. An error would stop this member; without entries it sends a heartbeat.
+            Err(store::log::LogError::Absent { .. }) => Vec::new(),
+            entries => entries.map_err(damaged)?,
+        };
         Ok(entries.into_iter().map(raft_entry).collect())
     }
 }

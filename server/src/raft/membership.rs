@@ -1,7 +1,8 @@
 //! Makes raft's configuration follow the table of members, one step at a time, on the leader.
 //!
 //! The table says who is to vote. A new voter first learns, and votes once it has nearly the whole log: so a member
-//! that was added but never started does not endanger the quorum. A removed member is told first, and dropped then.
+//! that was added but never started does not endanger the quorum. A removed member loses its vote at
+//! once, and gets the log until it has learned of that.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,9 +14,13 @@ use openraft::{AsyncRuntime, ChangeMembers, ServerState};
 use store::Members;
 
 use super::{Core, RaftOf};
+use crate::node::CallError;
 
 /// Between two looks at the table.
 const LOOK: Duration = Duration::from_millis(100);
+
+/// How often a removal that waits for its acknowledgement looks at raft's configuration.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A learner votes once no more entries than this are missing.
 const NEARLY_ALL: u64 = 100;
@@ -41,6 +46,7 @@ enum Next {
     Nothing,
     Learn(u64),
     Vote(BTreeSet<u64>),
+    Demote(u64),
     Drop(u64),
 }
 
@@ -70,14 +76,19 @@ fn next(members: &Members, present: &Present, own: u64) -> Next {
     }
     // The leader drops the others, but never itself: the next leader does that.
     let gone = |id: &&u64| members.is_removed(**id) && **id != own;
+    if let Some(&id) = present.voters.iter().find(gone) {
+        return Next::Demote(id);
+    }
     match present.members.iter().find(gone) {
-        Some(&id) => Next::Drop(id),
-        None => Next::Nothing,
+        // A removed leader hands over first.
+        Some(&id) if !members.is_removed(own) => Next::Drop(id),
+        _ => Next::Nothing,
     }
 }
 
 /// Follows the table until the node stops.
 pub(super) async fn run<R: AsyncRuntime>(raft: RaftOf<R>, core: Arc<Core>) {
+    let mut farewells = BTreeMap::new();
     while !core.is_stopping() {
         R::sleep(LOOK).await;
         if is_stuck(&raft) {
@@ -116,21 +127,33 @@ pub(super) async fn run<R: AsyncRuntime>(raft: RaftOf<R>, core: Arc<Core>) {
                 raft.change_membership(ChangeMembers::AddVoterIds(ids), true)
                     .await
             }
+            Next::Demote(id) => {
+                // It still gets the log, so that it learns that its vote is not needed any more.
+                let voters = ChangeMembers::RemoveVoters([id].into());
+                raft.change_membership(voters, true).await
+            }
             Next::Drop(id) => {
-                farewell::<R>(&raft, id).await;
-                let one = BTreeSet::from([id]);
-                if present.voters.contains(&id) {
-                    // It still gets the log, so that it learns that its vote is not needed any more.
-                    let voters = ChangeMembers::RemoveVoters(one);
-                    raft.change_membership(voters, true).await
-                } else {
-                    tracing::info!(
-                        member = format!("{id:x}"),
-                        "sending no more of the log to a removed member"
-                    );
-                    let nodes = ChangeMembers::RemoveNodes(one);
-                    raft.change_membership(nodes, false).await
+                let now = core.clock.now();
+                let (index, until) = farewells
+                    .entry(id)
+                    .or_insert((present.last, now + FAREWELL));
+                if present
+                    .matched
+                    .get(&id)
+                    .is_some_and(|matched| matched >= index)
+                {
+                    *until = (*until).min(now + FAREWELL_COMMIT);
                 }
+                if now < *until {
+                    continue;
+                }
+                farewells.remove(&id);
+                tracing::info!(
+                    member = format!("{id:x}"),
+                    "sending no more of the log to a removed member"
+                );
+                let nodes = ChangeMembers::RemoveNodes([id].into());
+                raft.change_membership(nodes, false).await
             }
         };
         if let Err(error) = changed {
@@ -151,25 +174,36 @@ fn is_stuck<R: AsyncRuntime>(raft: &RaftOf<R>) -> bool {
             <= metrics.last_applied.as_ref().map(|id| id.index)
 }
 
-/// Whether the cluster can do without this removed member: raft has settled on voters without it, or it hears nothing
-/// any more (`is_silent`) and the others are a majority in every set that it may still be part of.
+/// The sets of voters that may decide an election: those of the applied configuration, and those of the newest one, which
+/// may still be lost.
+fn voter_sets<R: AsyncRuntime>(raft: &RaftOf<R>, core: &Core) -> Vec<BTreeSet<u64>> {
+    let mut sets = {
+        let receiver = raft.metrics();
+        let metrics = receiver.borrow_watched();
+        metrics
+            .membership_config
+            .membership()
+            .get_joint_config()
+            .clone()
+    };
+    let applied = core.applied().1.membership.voters;
+    sets.extend(applied.iter().map(|set| set.iter().copied().collect()));
+    sets
+}
+
+/// Whether the cluster can do without this removed member: it is no voter any more, or it hears nothing any more
+/// (`is_silent`) and the others are a majority in every set that it may still be part of.
 pub(super) fn can_be_spared<R: AsyncRuntime>(
     raft: &RaftOf<R>,
-    own: u64,
+    core: &Core,
     members: &Members,
     is_silent: bool,
 ) -> bool {
-    let receiver = raft.metrics();
-    let metrics = receiver.borrow_watched();
-    let stored = &metrics.membership_config;
-    let sets = stored.membership().get_joint_config();
-    let is_settled = stored.log_id().as_ref().map(|id| id.index)
-        <= metrics.last_applied.as_ref().map(|id| id.index);
+    let is_removed = |id| members.is_removed(id);
     is_spared(
-        sets,
-        own,
-        |id| members.is_removed(id),
-        is_settled,
+        &voter_sets(raft, core),
+        core.member_id,
+        is_removed,
         is_silent,
     )
 }
@@ -178,14 +212,54 @@ fn is_spared(
     sets: &[BTreeSet<u64>],
     own: u64,
     is_removed: impl Fn(u64) -> bool,
-    is_settled: bool,
     is_silent: bool,
 ) -> bool {
-    if is_settled && !sets.iter().any(|set| set.contains(&own)) {
-        return true;
+    let mut own_sets = sets.iter().filter(|set| set.contains(&own));
+    own_sets.all(|set| is_silent && has_quorum_left(set, &is_removed))
+}
+
+fn has_quorum_left(voters: &BTreeSet<u64>, is_removed: impl Fn(u64) -> bool) -> bool {
+    2 * voters.iter().filter(|id| !is_removed(**id)).count() > voters.len()
+}
+
+/// Whether a removed member is still a voter, and the remaining voters cannot elect a leader without removed ones.
+pub(super) fn is_needed_for_quorum<R: AsyncRuntime>(
+    raft: &RaftOf<R>,
+    core: &Core,
+    id: u64,
+    members: &Members,
+) -> bool {
+    !is_spared(
+        &voter_sets(raft, core),
+        id,
+        |id| members.is_removed(id),
+        true,
+    )
+}
+
+/// Returns once this member has applied a configuration in which a removed member has no vote.
+pub(super) async fn wait_until_demoted<R: AsyncRuntime>(
+    core: &Core,
+    id: u64,
+    until: Duration,
+) -> Result<(), CallError> {
+    while core
+        .applied()
+        .1
+        .membership
+        .voters
+        .iter()
+        .any(|set| set.contains(&id))
+    {
+        if core.is_stopping() {
+            return Err(CallError::Stopped);
+        }
+        if core.clock.now() >= until {
+            return Err(CallError::Timeout);
+        }
+        R::sleep(POLL_INTERVAL).await;
     }
-    let stay = |set: &BTreeSet<u64>| set.iter().filter(|id| !is_removed(**id)).count();
-    is_silent && sets.iter().all(|set| stay(set) * 2 > set.len())
+    Ok(())
 }
 
 /// Raft's configuration, if this member leads and its last change is done.
@@ -210,24 +284,6 @@ fn present<R: AsyncRuntime>(raft: &RaftOf<R>) -> Option<Present> {
             .collect(),
         last: metrics.last_log_index.unwrap_or(0),
     })
-}
-
-/// Waits until a member has heard that it was removed, if it hears anything.
-async fn farewell<R: AsyncRuntime>(raft: &RaftOf<R>, id: u64) {
-    let Some(told) = present(raft).map(|present| present.last) else {
-        return;
-    };
-    let mut waited = Duration::ZERO;
-    while waited < FAREWELL {
-        let has_it = present(raft)
-            .is_none_or(|now| now.matched.get(&id).is_some_and(|&matched| matched >= told));
-        if has_it {
-            R::sleep(FAREWELL_COMMIT).await;
-            return;
-        }
-        R::sleep(LOOK).await;
-        waited += LOOK;
-    }
 }
 
 #[cfg(test)]
@@ -287,18 +343,20 @@ mod tests {
     #[test]
     fn a_removed_member_stays_while_its_vote_is_needed() {
         let set = |ids: &[u64]| ids.iter().copied().collect::<BTreeSet<u64>>();
-        let spared = |sets: &[&[u64]], staying: &[u64], is_settled, is_silent| {
+        let spared = |sets: &[&[u64]], staying: &[u64], is_silent| {
             let sets: Vec<_> = sets.iter().map(|ids| set(ids)).collect();
-            is_spared(&sets, 1, |id| !staying.contains(&id), is_settled, is_silent)
+            is_spared(&sets, 1, |id| !staying.contains(&id), is_silent)
         };
-        assert!(spared(&[&[2]], &[2], true, false), "raft has dropped it");
-        assert!(!spared(&[&[2]], &[2], false, false), "that may be lost yet");
-        assert!(!spared(&[&[1, 2, 3]], &[2, 3], true, false));
-        assert!(spared(&[&[1, 2, 3]], &[2, 3], true, true), "two of three");
-        assert!(!spared(&[&[1, 2]], &[2], true, true), "one of two");
-        assert!(!spared(&[&[1, 2], &[2]], &[2], true, true));
+        assert!(spared(&[&[2]], &[2], false), "raft has dropped it");
+        assert!(!spared(&[&[1, 2, 3]], &[2, 3], false));
+        assert!(spared(&[&[1, 2, 3]], &[2, 3], true), "two of three");
+        assert!(!spared(&[&[1, 2]], &[2], true), "one of two");
         assert!(
-            !spared(&[&[1, 2, 3]], &[3], true, true),
+            !spared(&[&[2], &[1, 2]], &[2], true),
+            "the newest set may be lost yet"
+        );
+        assert!(
+            !spared(&[&[1, 2, 3]], &[3], true),
             "one of the others was removed, too"
         );
     }

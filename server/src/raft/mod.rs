@@ -10,6 +10,7 @@
 //! - `compare`: whether this member holds the same as the others.
 //! - `send_snapshot`, `take_snapshot`: the whole state, for a member that is far behind.
 //! - `health`: how the leader sees the others. `leases`: keeps leases alive, and ends them.
+//! - `connectivity`: makes a leader step down that its followers cannot use.
 //! - `membership`: makes raft's configuration follow the table of members.
 //! - `apply`: the worker that owns the machine. `flush`: the worker that makes its state durable.
 //! - `agreement`: whether state and log belong together. `holds`: the log that must stay while a snapshot is sent.
@@ -21,6 +22,7 @@ pub mod apply;
 #[cfg(test)]
 pub(crate) mod bare;
 mod compare;
+mod connectivity;
 mod core;
 mod driver;
 mod error;

@@ -18,6 +18,7 @@ use openraft::{AsyncRuntime, OptionalSend};
 use store::Reader;
 use store::mutant::{self, Mutant};
 
+use super::connectivity::Connectivity;
 use super::on_its_way::OnItsWay;
 use super::state_machine::SnapshotHandle;
 use super::types::Types;
@@ -32,8 +33,10 @@ const LEAST_PATIENCE: Duration = Duration::from_secs(1);
 /// then the leader's log is kept for it.
 const SILENCE: Duration = Duration::from_secs(30);
 
-/// Pause after a snapshot that was not taken: each try creates files.
-const SNAPSHOT_PAUSE: Duration = Duration::from_secs(10);
+/// Pause after a snapshot that was not installed. It doubles each time, because each try creates files. The first one is
+/// short: a member that is starting refuses snapshots.
+const SNAPSHOT_PAUSE: Duration = Duration::from_millis(200);
+const MAX_SNAPSHOT_PAUSE: Duration = Duration::from_secs(10);
 
 /// After a failure, the next try comes this much later.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -43,6 +46,7 @@ pub(super) struct Peers {
     pub(super) transport: Arc<dyn Transport>,
     pub(super) memory: Arc<Memory>,
     pub(super) reader: Reader,
+    pub(super) connectivity: Arc<Connectivity>,
 }
 
 /// A link to one peer. openraft takes one for entries, one for heartbeats, and one for each vote.
@@ -50,9 +54,11 @@ pub(super) struct Peer {
     transport: Arc<dyn Transport>,
     memory: Arc<Memory>,
     reader: Reader,
+    connectivity: Arc<Connectivity>,
     to: u64,
     /// The link for streams; made when the first one is opened.
     own: Option<Arc<dyn Link>>,
+    snapshot_pause: Duration,
 }
 
 impl<R: AsyncRuntime> RaftNetworkFactory<Types<R>> for Peers {
@@ -63,8 +69,10 @@ impl<R: AsyncRuntime> RaftNetworkFactory<Types<R>> for Peers {
             transport: self.transport.clone(),
             memory: self.memory.clone(),
             reader: self.reader.clone(),
+            connectivity: self.connectivity.clone(),
             to: target,
             own: None,
+            snapshot_pause: SNAPSHOT_PAUSE,
         }
     }
 }
@@ -156,7 +164,16 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
     {
         let link = self.own().clone();
         let (memory, to) = (self.memory.clone(), self.to);
+        let connectivity = self.connectivity.clone();
         Box::pin(async move {
+            if connectivity.is_paused() {
+                R::sleep(PAUSE).await;
+                return Err(
+                    Unreachable::from_string("this leader is stepping down".to_owned()).into(),
+                );
+            }
+            let pause = connectivity.clone();
+            let input = input.take_while(move |_| future::ready(!pause.is_paused()));
             if mutant::is_on(Mutant::QuorumNotAwaited) {
                 return Ok(believe(&*link, input));
             }
@@ -176,6 +193,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
             let answers = match R::timeout(patience, opened).await.map_err(|_| too_late())? {
                 Ok(answers) => answers,
                 Err(error) => {
+                    connectivity.replication_failed(to);
                     // openraft pauses only before it sends a request, and a stream that did not open asks for none.
                     R::sleep(PAUSE).await;
                     return Err(link_error(error));
@@ -183,7 +201,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
             };
             let results = stream::unfold(answers, move |mut answers| {
                 let (on_its_way, memory) = (on_its_way.clone(), memory.clone());
-                let leader = leader.clone();
+                let (leader, connectivity) = (leader.clone(), connectivity.clone());
                 async move {
                     loop {
                         let answer = R::timeout(SILENCE, answers.next()).await;
@@ -192,7 +210,10 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
                         let result = match answer {
                             Ok(answer) => match answer? {
                                 Ok(reply) => wire::append_result(reply, here).map_err(rpc_error),
-                                Err(error) => Err(link_error(error)),
+                                Err(error) => {
+                                    connectivity.replication_failed(to);
+                                    Err(link_error(error))
+                                }
                             },
                             Err(_) if on_its_way.is_empty() => continue,
                             Err(_) => Err(too_late()),
@@ -292,8 +313,13 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
                     %error,
                     "cannot send the state to a member that is far behind; will retry"
                 );
+                let pause = self.snapshot_pause;
+                // A member that was away may come back at any time, and the tries to connect have taken seconds.
+                if matches!(error, LinkError::Refused(_)) {
+                    self.snapshot_pause = (2 * pause).min(MAX_SNAPSHOT_PAUSE);
+                }
                 if let Either::Right((closed, _)) =
-                    future::select(Box::pin(R::sleep(SNAPSHOT_PAUSE)), cancel).await
+                    future::select(Box::pin(R::sleep(pause)), cancel).await
                 {
                     return Err(StreamingError::Closed(closed));
                 }

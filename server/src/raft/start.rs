@@ -153,7 +153,7 @@ pub async fn start<R: AsyncRuntime>(options: NodeOptions) -> Result<Node, StartE
             options.machine.applied(),
             options.machine.membership().clone(),
         ),
-        lease_grace: options.election_timeout,
+        election_timeout: options.election_timeout,
         on_quarantine: options.on_quarantine,
     });
     let memory = options.greeter.memory().clone();
@@ -185,6 +185,7 @@ pub async fn start<R: AsyncRuntime>(options: NodeOptions) -> Result<Node, StartE
             transport: options.transport.clone(),
             memory: memory.clone(),
             reader: core.reader.clone(),
+            connectivity: core.connectivity.clone(),
         },
         LogStorage::new(log.clone(), Some(core.clone())),
         StateMachine::new(

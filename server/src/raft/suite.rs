@@ -78,7 +78,7 @@ impl StoreBuilder<Types<TokioRuntime>, LogStorage, StateMachine, Guard> for Buil
             metrics: Arc::new(Metrics::new(false)),
             admission: Arc::default(),
             applied: (machine.applied(), machine.membership().clone()),
-            lease_grace: std::time::Duration::ZERO,
+            election_timeout: std::time::Duration::ZERO,
             on_quarantine: Box::new(|_| {}),
         });
         let (apply, jobs) = ApplyWorker::new(machine, core.clone());

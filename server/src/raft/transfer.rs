@@ -91,7 +91,7 @@ impl Member {
             metrics: Arc::new(Metrics::new(false)),
             admission: Arc::default(),
             applied: (machine.applied(), machine.membership().clone()),
-            lease_grace: Duration::ZERO,
+            election_timeout: Duration::ZERO,
             on_quarantine: Box::new(|_| {}),
         });
         let (apply, jobs) = ApplyWorker::new(machine, core.clone());

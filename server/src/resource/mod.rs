@@ -45,6 +45,7 @@ use self::door::{Furnished, LARGE_AT_ONCE, unknown};
 use self::face::Face;
 use self::live::{Live, LiveRights};
 use self::objects::Registry;
+use self::objects::budget::DecodeBudget;
 use self::read::feed::Feeds;
 use crate::channel::Dialer;
 use crate::etcd::offload::Offload;
@@ -82,6 +83,7 @@ pub struct Api {
     rights: LiveRights,
     fairness: Fairness,
     large: Offload,
+    decode_budget: DecodeBudget,
 }
 
 fn random<const LENGTH: usize>() -> [u8; LENGTH] {
@@ -142,6 +144,7 @@ impl Api {
             rights: LiveRights::new(),
             fairness: Fairness::default(),
             large: Offload::new(LARGE_AT_ONCE),
+            decode_budget: DecodeBudget::default(),
         }
     }
 

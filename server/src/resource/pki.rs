@@ -14,10 +14,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use machinery::access::MASTERS;
 use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType,
-    ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, SanType,
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
+    Issuer, KeyPair, KeyUsagePurpose, SanType,
 };
 
+use crate::jwt;
 use crate::tls::{Clients, Identity, Settings, write};
 
 /// Certificates are valid until this many years after 2036.
@@ -69,18 +70,14 @@ fn names(names: &[&str], addresses: impl IntoIterator<Item = IpAddr>) -> io::Res
 impl Pki {
     /// Opens the certificates of a folder, and creates missing ones. `addresses` are those by which the server is reached.
     pub fn open(folder: &Path, addresses: &[IpAddr]) -> io::Result<Self> {
-        fs::create_dir_all(folder)?;
-        let pki = Self {
-            folder: folder.to_owned(),
-        };
-        let issuer = pki.authority()?;
-        pki.certify(&issuer, "apiserver", || {
+        let pki = Self::open_authority(folder)?;
+        pki.certify("apiserver", || {
             let mut params = params("holdfast", None);
             params.subject_alt_names = names(&SERVICE, addresses.iter().copied())?;
             params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
             Ok(params)
         })?;
-        pki.certify(&issuer, "admin", || {
+        pki.certify("admin", || {
             let mut params = params("kubernetes-admin", Some(MASTERS));
             params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
             Ok(params)
@@ -88,10 +85,20 @@ impl Pki {
         Ok(pki)
     }
 
+    /// Opens a folder with only a CA, and creates the CA if it is missing.
+    pub fn open_authority(folder: &Path) -> io::Result<Self> {
+        fs::create_dir_all(folder)?;
+        let pki = Self {
+            folder: folder.to_owned(),
+        };
+        pki.ensure_authority()?;
+        Ok(pki)
+    }
+
     /// The settings with which members on this machine serve etcd's clients and reach each other. Their certificate is
     /// made if it is missing. Clients can use that of the first user.
     pub fn members(&self) -> io::Result<Settings> {
-        self.certify(&self.authority()?, "member", || {
+        self.certify("member", || {
             let mut params = params("member", None);
             params.subject_alt_names = names(&[], [])?;
             params.extended_key_usages = vec![
@@ -123,10 +130,27 @@ impl Pki {
         path(&self.folder, name).exists()
     }
 
-    fn authority(&self) -> io::Result<Issuer<'static, KeyPair>> {
-        if self.has("ca.crt") && self.has("ca.key") {
-            let key = KeyPair::from_pem(&self.read("ca.key")?).map_err(io::Error::other)?;
-            return Issuer::from_ca_cert_pem(&self.read("ca.crt")?, key).map_err(io::Error::other);
+    /// Reads a private key in PKCS#8, PKCS#1 or SEC1 form, or creates it. An existing key is never replaced.
+    fn key(&self, name: &str) -> io::Result<KeyPair> {
+        if !self.has(name) {
+            let key = KeyPair::generate().map_err(io::Error::other)?;
+            write(&path(&self.folder, name), &key.serialize_pem())?;
+            return Ok(key);
+        }
+        let pem = self.read(name)?;
+        let mut keys = jwt::pkcs8_candidates(pem.as_bytes());
+        keys.find_map(|der| KeyPair::try_from(der).ok()).ok_or_else(|| {
+            io::Error::other(format!(
+                "{name} is not an unencrypted PEM key of a supported type (RSA with 2048 to 4096 bits, ECDSA with P-256 or \
+                 P-384, or Ed25519); if the file is damaged, restore it from a backup"
+            ))
+        })
+    }
+
+    /// Creates the CA certificate if there is none.
+    fn ensure_authority(&self) -> io::Result<()> {
+        if self.has("ca.crt") {
+            return Ok(());
         }
         let mut params = params("holdfast-ca", None);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -135,19 +159,15 @@ impl Pki {
             KeyUsagePurpose::CrlSign,
             KeyUsagePurpose::DigitalSignature,
         ];
-        let key = KeyPair::generate().map_err(io::Error::other)?;
-        let authority = CertifiedIssuer::self_signed(params, key).map_err(io::Error::other)?;
-        write(
-            &path(&self.folder, "ca.key"),
-            &authority.key().serialize_pem(),
-        )?;
-        write(&path(&self.folder, "ca.crt"), &authority.pem())?;
-        self.authority()
+        let certificate = params
+            .self_signed(&self.key("ca.key")?)
+            .map_err(io::Error::other)?;
+        write(&path(&self.folder, "ca.crt"), &certificate.pem())
     }
 
+    /// Issues a certificate, unless it exists. Only issuing needs the CA's key, so that key may be kept elsewhere.
     fn certify(
         &self,
-        issuer: &Issuer<'_, KeyPair>,
         name: &str,
         params: impl FnOnce() -> io::Result<CertificateParams>,
     ) -> io::Result<()> {
@@ -155,14 +175,21 @@ impl Pki {
         if self.has(&certificate) && self.has(&key) {
             return Ok(());
         }
-        let pair = KeyPair::generate().map_err(io::Error::other)?;
+        if !self.has("ca.key") {
+            return Err(io::Error::other(format!(
+                "{certificate} or {key} is missing, and cannot be issued without ca.key; provide either"
+            )));
+        }
+        let issuer = Issuer::from_ca_cert_pem(&self.read("ca.crt")?, self.key("ca.key")?)
+            .map_err(io::Error::other)?;
         let mut params = params()?;
         params.key_usages = vec![
             KeyUsagePurpose::DigitalSignature,
             KeyUsagePurpose::KeyEncipherment,
         ];
-        let signed = params.signed_by(&pair, issuer).map_err(io::Error::other)?;
-        write(&path(&self.folder, &key), &pair.serialize_pem())?;
+        let signed = params
+            .signed_by(&self.key(&key)?, &issuer)
+            .map_err(io::Error::other)?;
         write(&path(&self.folder, &certificate), &signed.pem())
     }
 

@@ -26,6 +26,7 @@ use tokio::sync::Semaphore;
 
 use crate::etcd::offload::Offload;
 use crate::resource::objects::Registry;
+use crate::resource::objects::budget::DecodeBudget;
 use crate::tls::{Settings, Tls};
 
 /// The longest answer that is read.
@@ -96,6 +97,8 @@ pub(crate) struct Webhook {
     pub(crate) places: Semaphore,
     /// The same for large ones.
     pub(crate) large: Offload,
+    /// Writes that wait for this webhook do not use the budget of other writes.
+    pub(crate) decode_budget: DecodeBudget,
 }
 
 impl Webhook {
@@ -133,6 +136,7 @@ impl Webhook {
             unused: Mutex::default(),
             places: Semaphore::new(PLACES),
             large: Offload::new(LARGE_AT_ONCE),
+            decode_budget: DecodeBudget::default(),
         }
     }
 
@@ -213,7 +217,14 @@ impl Webhook {
     ) -> Result<Value, String> {
         let place = tokio::time::timeout(timeout, self.places.acquire()).await;
         let _place = place.map_err(|_| "too many requests wait for the webhook")?;
-        self.call(registry, timeout, request).await
+        let response = self.call(registry, timeout, request).await?;
+        if !response["kind"].is_null() && response["kind"] != request["kind"] {
+            return Err(format!(
+                "the webhook's response is not a {}",
+                request["kind"]
+            ));
+        }
+        Ok(response)
     }
 
     /// Sends a request and returns the answer. Errors are told as upstream does.

@@ -9,7 +9,7 @@ use crate::channel::Dialer;
 use crate::config::Config;
 use crate::listen::Socket;
 use crate::resource::{KUBECONFIG, Pki};
-use crate::tls::{Allowed, Clients, Settings, Tls, public_parts};
+use crate::tls::{Allowed, Settings, Tls, public_parts};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -83,7 +83,7 @@ pub(super) fn of_api(
 }
 
 /// Says who can get at the objects without the resource API.
-pub(super) fn tell_of_doors(config: &Config) {
+pub(super) fn log_protection(config: &Config) {
     if config.guards_registry {
         tracing::info!(
             "on etcd's client port, reading /registry/ needs a user or a client certificate; see docs/security.md"
@@ -93,12 +93,9 @@ pub(super) fn tell_of_doors(config: &Config) {
             "--guard-registry=false: etcd's clients can read and write every object, whatever RBAC says"
         );
     }
-    if config
-        .peer_tls
-        .as_ref()
-        .is_none_or(|tls| tls.clients != Clients::Required)
-    {
-        tracing::info!(
+    if let Some(url) = config.unauthenticated_peer_url() {
+        tracing::warn!(
+            %url,
             "the peer port asks for no certificate: whoever reaches it can act as a member, whatever RBAC says"
         );
     }

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use proto::etcd::etcdserverpb::Member;
 use tokio::runtime::Handle;
 
+use super::StartError;
 use super::home::Home;
-use super::{StartError, bind};
 use crate::channel::Dialer;
 use crate::config::Config;
 use crate::data_dir::{DataDirError, Identity};
@@ -145,20 +145,6 @@ fn own_id(members: &[Member], urls: &[String], is_first: bool) -> Result<u64, St
         ));
     }
     Ok(own.id)
-}
-
-/// Binds the peer addresses. A member that is alone and was not told where to listen can do without.
-pub(super) fn bind_peers(config: &Config) -> Result<Vec<Socket>, StartError> {
-    match bind(&config.listen_peer_urls) {
-        Err(error) if !config.must_listen_to_peers => {
-            tracing::info!(
-                error = logging::chain(&error),
-                "not listening for peers: the default address is in use, and there is no other member"
-            );
-            Ok(Vec::new())
-        }
-        bound => bound,
-    }
 }
 
 /// How this node reaches the other members, and how they reach it.

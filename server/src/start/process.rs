@@ -87,7 +87,10 @@ fn serve(config: Config) -> ExitCode {
         }
         for bound in running.bound(API) {
             let traffic = if bound.speech.tls { "https" } else { "http" };
-            tracing::info!(traffic, address = %bound, "serving the resource API");
+            tracing::info!(traffic, address = %bound, "serving the Kubernetes API");
+        }
+        if running.bound(API).is_empty() {
+            tracing::info!("the Kubernetes API is off; --listen-api-urls turns it on");
         }
         notify::tell("READY=1");
         if io::stdout().is_terminal() || std::env::args_os().len() == 1 {

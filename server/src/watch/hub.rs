@@ -15,6 +15,7 @@ use super::interest::{Interest, KeyRange};
 use super::outbox::{End, Item, Notice, NoticeKind, Outbox, Taken};
 use super::ring;
 use super::room::Room;
+use crate::api_marker::WatchRule;
 use crate::exec::{Clock, Queue, Work};
 use crate::logging;
 use crate::login::Caller;
@@ -120,8 +121,8 @@ pub struct Create {
     pub fragment: bool,
     /// The reader is inside the node: it gets records, not bytes for a socket.
     pub is_inside: bool,
-    /// The client may not see the keys. The hub refuses it, so that the answer has its place among the others.
-    pub is_hidden: bool,
+    /// What the guard of `/registry/` demands. The hub refuses or ends the watcher if its client does not meet that.
+    pub rule: WatchRule,
 }
 
 impl Create {
@@ -138,7 +139,7 @@ impl Create {
             with_previous: false,
             fragment: false,
             is_inside: false,
-            is_hidden: false,
+            rule: WatchRule::default(),
         }
     }
 

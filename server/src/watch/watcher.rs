@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::interest::Interest;
 use super::outbox::{Item, Outbox};
+use crate::api_marker::WatchRule;
 use crate::login::Caller;
 
 /// A cursor in the history of some keys.
@@ -16,6 +17,8 @@ pub(super) struct Watcher {
     pub(super) watch_id: i64,
     pub(super) interest: Arc<Interest>,
     pub(super) caller: Caller,
+    /// See [`super::Create::rule`].
+    pub(super) rule: WatchRule,
     pub(super) state: State,
     /// The start revision that was asked for, or 0: before it nothing is sent, not even progress.
     pub(super) not_before: i64,

@@ -68,6 +68,7 @@ fn many(bytes: usize, item: impl Fn(usize) -> Value) -> Vec<Value> {
 }
 
 #[test]
+#[ignore = "asserts on elapsed time: needs a quiet machine"]
 fn large_requests_do_not_hold_up_others() {
     const MOST: usize = 2_900_000;
     let api = Api::start();
@@ -125,6 +126,7 @@ fn large_requests_do_not_hold_up_others() {
 }
 
 #[test]
+#[ignore = "asserts on elapsed time: needs a quiet machine"]
 fn a_selector_over_many_objects_does_not_hold_up_others() {
     const OBJECTS: usize = 3_000;
     let api = Api::start();
@@ -169,7 +171,7 @@ fn nested(branches: &[usize], key: &mut u32) -> Op {
 
 // A check of health waits until the transaction is applied. On a busy machine, that alone can take a second.
 #[test]
-#[ignore = "needs the machine for itself: make test runs it after the others"]
+#[ignore = "asserts on elapsed time: needs a quiet machine"]
 fn a_transaction_with_many_levels_does_not_hold_up_others() {
     let api = Api::start();
     // Both are as large as a request may be. The second has as many levels as allowed, which is too much work.

@@ -75,7 +75,11 @@ impl Cluster {
 
     fn launch(&mut self, place: usize) {
         let flags: Vec<&str> = self.flags[place].iter().map(String::as_str).collect();
-        let node = Node::launch(&[], &self.folder.path().join(NAMES[place]), &flags);
+        let node = Node::launch(
+            &["env", "HOLDFAST_INSECURE_PEERS=true"],
+            &self.folder.path().join(NAMES[place]),
+            &flags,
+        );
         self.etcd[place] = node.endpoint.clone();
         self.nodes[place] = Some(node);
     }
@@ -90,6 +94,16 @@ impl Cluster {
         let node = self.nodes[place].as_mut().unwrap();
         node.wait_for_log("ready to serve client requests");
         self.wait_until_ready(place);
+    }
+
+    /// Restarts a member as a plain store, and returns its endpoint for etcd clients.
+    pub(crate) fn restart_without_api(&mut self, place: usize) -> String {
+        self.kill(place);
+        self.flags[place].retain(|flag| !flag.starts_with("--listen-api-urls"));
+        self.launch(place);
+        let node = self.nodes[place].as_mut().unwrap();
+        node.wait_for_log("ready to serve client requests");
+        node.endpoint.clone()
     }
 
     /// Waits until a member is ready and has the default namespace.
@@ -138,7 +152,7 @@ impl Cluster {
 
     /// Sends a request until a leader answers it.
     #[track_caller]
-    fn send_to_leader(&self, place: usize, request: &Request) -> Answer {
+    pub(crate) fn send_to_leader(&self, place: usize, request: &Request) -> Answer {
         let deadline = Instant::now() + PATIENCE;
         loop {
             let answer = self.send(place, request);

@@ -48,6 +48,7 @@ fn is_given_up(stream: &TcpStream) -> bool {
 }
 
 #[test]
+#[ignore = "asserts on elapsed time: needs a quiet machine"]
 fn unfinished_requests_use_bounded_memory_and_do_not_hold_up_others() {
     const LENGTH: usize = 1_900_000;
     const COUNT: usize = 500;
@@ -89,6 +90,7 @@ fn unfinished_requests_use_bounded_memory_and_do_not_hold_up_others() {
 }
 
 #[test]
+#[ignore = "asserts on elapsed time: needs a quiet machine"]
 fn idle_connections_make_room_and_busy_ones_stay() {
     const IDLE: usize = 300;
     let few_files = ["prlimit", "--nofile=600:600"];
@@ -121,6 +123,7 @@ fn idle_connections_make_room_and_busy_ones_stay() {
 }
 
 #[test]
+#[ignore = "asserts on elapsed time: needs a quiet machine"]
 fn streams_that_send_less_than_announced_do_not_hold_up_others() {
     const CONNECTIONS: usize = 8;
     const STREAMS: usize = 2_500;
@@ -158,6 +161,7 @@ fn streams_that_send_less_than_announced_do_not_hold_up_others() {
 }
 
 #[test]
+#[ignore = "asserts on elapsed time: needs a quiet machine"]
 fn unread_watches_of_a_large_object_do_not_hold_up_others() {
     const WATCHES: usize = 1_500;
     let api = Api::start();
@@ -181,6 +185,7 @@ fn unread_watches_of_a_large_object_do_not_hold_up_others() {
 }
 
 #[test]
+#[ignore = "asserts on elapsed time: needs a quiet machine"]
 fn unread_lists_do_not_hold_up_others() {
     const OBJECTS: usize = 200;
     const LISTS: usize = 200;

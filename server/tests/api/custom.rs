@@ -209,7 +209,8 @@ fn defaults_cannot_make_an_object_larger_than_objects_may_be() {
     let begin = Instant::now();
     let answer = api.send(&post(path, &task("new", many)));
     answer.refuses_with(413, "RequestEntityTooLarge", "larger than objects may be");
-    api.send(&get(format!("{path}/old"))).ok(500);
+    // It is served without the defaults, so that it breaks no list.
+    assert_eq!(api.read(path)["items"][0]["spec"]["parts"][0], json!({}));
     let took = begin.elapsed();
     assert!(took < Duration::from_secs(10), "{took:?}");
     // It can still be deleted, by its definition.

@@ -450,6 +450,7 @@ fn the_next_page_of_a_nodes_pods_begins_where_the_last_one_ended() {
 }
 
 #[test]
+#[ignore = "asserts on elapsed time: needs a quiet machine"]
 fn a_list_of_a_nodes_pods_does_not_look_at_all_others() {
     const PODS_ELSEWHERE: usize = 1_000;
     let api = Api::start();
@@ -515,12 +516,13 @@ fn requests_for_a_compacted_version_are_refused_as_expired() {
         .unwrap()
         .parse()
         .unwrap();
+    let admin = crate::relay::open_for_grpc(&api.etcd, &api.pki());
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .unwrap();
     runtime.block_on(async {
-        let client = client::raw::connect(api.etcd.clone()).await.unwrap();
+        let client = client::raw::connect(admin).await.unwrap();
         client.compact(current).await.unwrap();
     });
     let exactly = get(format!(

@@ -206,7 +206,7 @@ fn objects_are_stored_as_json_under_the_same_keys_as_by_kube_apiserver() {
     assert!(stored.len() > Manifest::all("stored").len());
     for (key, value) in stored
         .iter()
-        .filter(|(key, _)| key != "/registry/holdfast/signing-key")
+        .filter(|(key, _)| !key.starts_with("/registry/holdfast/"))
     {
         // Keys under `/registry/ranges/` hold no API objects.
         let object: Value = match serde_json::from_slice(value) {

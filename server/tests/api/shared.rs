@@ -58,8 +58,13 @@ impl Api {
     }
 
     pub(crate) fn restart_with(self, flags: &[String]) -> Self {
+        Self::start_in(self.stop(), flags)
+    }
+
+    /// Kills the node, and returns its data folder.
+    pub(crate) fn stop(self) -> TempDir {
         self.node.into_inner().unwrap().kill();
-        Self::start_in(self.folder, flags)
+        self.folder
     }
 
     /// The folder with its certificates.
@@ -77,7 +82,7 @@ impl Api {
         relay::open(&self.etcd, &self.pki(), Some("admin"))
     }
 
-    fn start_in(folder: TempDir, flags: &[String]) -> Self {
+    pub(crate) fn start_in(folder: TempDir, flags: &[String]) -> Self {
         let [endpoint, secure] = [(); 2].map(|()| format!("127.0.0.1:{}", node::free_port()));
         let urls = format!("--listen-api-urls=http://{endpoint},https://{secure}");
         let flags: Vec<&str> = flags.iter().chain([&urls]).map(String::as_str).collect();

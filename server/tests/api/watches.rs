@@ -420,3 +420,38 @@ fn a_watch_that_was_not_read_for_long_gets_every_change_once_and_continues() {
     assert_eq!(connection.call(&changes[CHANGES]).unwrap().status, 200);
     next();
 }
+
+#[test]
+fn a_watch_that_is_cut_between_two_objects_of_one_transaction_loses_neither() {
+    let api = Api::shared();
+    let maps = api.namespace("two-quotas");
+    let quotas = maps.replace("configmaps", "resourcequotas");
+    let hard = json!({ "configmaps": "10" });
+    let mut version = String::new();
+    for name in ["a", "b"] {
+        api.create(
+            &quotas,
+            &json!({ "metadata": { "name": name }, "spec": { "hard": hard } }),
+        );
+        let status = json!({ "status": { "hard": hard, "used": { "configmaps": "0" } } });
+        let path = format!("{quotas}/{name}/status");
+        let written = api.send(&patch(MERGE, path, status.to_string())).ok(200);
+        version = written["metadata"]["resourceVersion"]
+            .as_str()
+            .unwrap()
+            .to_owned();
+    }
+    let mut watch = api.watch(format!("{quotas}?watch=1&resourceVersion={version}"));
+    api.create(&maps, &config_map("charged"));
+    let first = watch.next().unwrap().unwrap();
+    drop(watch);
+
+    let mut resumed = api.watch(format!(
+        "{quotas}?watch=1&resourceVersion={}",
+        first.version()
+    ));
+    api.create(&quotas, &json!({ "metadata": { "name": "later" } }));
+    let second = resumed.next().unwrap().unwrap();
+    assert_eq!([first.name(), second.name()], ["a", "b"]);
+    assert_eq!(resumed.next().unwrap().unwrap().name(), "later");
+}

@@ -552,3 +552,19 @@ fn owners_that_a_client_sends_out_of_order_still_lose_changed_fields() {
     assert_eq!(owners[0]["fieldsV1"], json!({ "f:data": { "f:z": {} } }));
     assert_eq!(owners[1]["fieldsV1"], json!({ "f:data": { "f:a": {} } }));
 }
+
+#[test]
+fn a_pod_security_label_gets_a_warning_that_it_is_not_enforced() {
+    let labels = json!({ "pod-security.kubernetes.io/enforce": "restricted" });
+    let namespace = json!({ "metadata": { "name": "restricted", "labels": labels } });
+    let response = Api::shared().send(&post("/api/v1/namespaces", &namespace));
+    response.ok(201);
+    assert!(
+        response
+            .warnings()
+            .iter()
+            .any(|text| text.contains("has no effect")),
+        "{:?}",
+        response.warnings()
+    );
+}

@@ -367,6 +367,28 @@ async fn a_question_of_a_peer_may_not_be_long() {
     assert!(refused.message().contains("too large"), "{refused}");
 }
 
+#[tokio::test]
+async fn a_member_accepts_no_call_in_its_own_name() {
+    let folder = TempDir::new().unwrap();
+    let (node, peer) = alone(&folder);
+    let status = client::raw::connect(node.endpoint.clone())
+        .await
+        .unwrap()
+        .status()
+        .await
+        .unwrap();
+    let request =
+        crate::tls::as_member(stream::empty::<ForwardRequest>(), &status, status.member_id);
+    let channel = client::raw::connect(peer).await.unwrap().channel();
+    let refused = PeerClient::new(channel).forward(request).await.unwrap_err();
+    assert!(
+        refused
+            .message()
+            .contains("which is the member that it calls"),
+        "{refused}"
+    );
+}
+
 #[test]
 fn the_peer_port_answers_no_browser() {
     let folder = TempDir::new().unwrap();

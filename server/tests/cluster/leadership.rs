@@ -165,7 +165,7 @@ async fn endure_a_slow_network(time: Duration) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs a calm machine: make test runs it after the other clusters"]
+#[ignore = "asserts on elapsed time: needs a quiet machine"]
 async fn a_slow_network_causes_no_election() {
     endure_a_slow_network(Duration::from_secs(20)).await;
 }
@@ -220,7 +220,7 @@ async fn endure_full_load() -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs a calm machine: make test runs it after the other clusters"]
+#[ignore = "asserts on elapsed time: needs a quiet machine"]
 async fn full_load_causes_no_election() {
     // The disk may still be busy with what earlier tests wrote, so one election does not count.
     let stayed = endure_full_load().await || endure_full_load().await;

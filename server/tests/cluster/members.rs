@@ -4,10 +4,11 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use client::ListOptions;
+use proto::etcd::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcd::etcdserverpb::kv_client::KvClient;
 use proto::etcd::etcdserverpb::lease_client::LeaseClient;
 use proto::etcd::etcdserverpb::{
-    HashKvRequest, LeaseGrantRequest, LeaseKeepAliveRequest, PutRequest,
+    HashKvRequest, LeaseGrantRequest, LeaseKeepAliveRequest, MemberRemoveRequest, PutRequest,
 };
 use proto::peer::ReadIndexRequest;
 use proto::peer::peer_client::PeerClient;
@@ -284,6 +285,27 @@ async fn a_removed_member_that_restarts_empty_stops_without_harming_the_leader()
     cluster.put(leader, "key", "other").await;
 }
 
+#[tokio::test]
+async fn a_member_that_was_removed_while_it_was_away_stops() {
+    let mut cluster = Cluster::start_with("700");
+    cluster.put(0, "key", "value").await;
+    cluster.agree().await;
+    let leader = cluster.leader().await;
+    let goes = (leader + 1) % NAMES.len();
+    let id = format!("{:x}", cluster.status(goes).await.member_id);
+    cluster.nodes[goes].take().unwrap().kill();
+    insist(&cluster.node(leader).endpoint, &["member", "remove", &id]);
+    cluster
+        .node(leader)
+        .wait_for_log("sending no more of the log to a removed member");
+    let (code, log) = cluster.launch(goes).wait();
+    let last = log.last().unwrap();
+    assert!(
+        code == Some(1) && last.contains("was removed from the cluster"),
+        "{last}"
+    );
+}
+
 /// Removes members until one is left. Of the last two, both are needed for the change that removes one.
 async fn shrink(goes_the_leader: bool) {
     let mut cluster = Cluster::start_with("700");
@@ -325,6 +347,26 @@ async fn followers_are_removed_until_one_member_is_left() {
 #[tokio::test]
 async fn leaders_are_removed_until_one_member_is_left() {
     shrink(true).await;
+}
+
+#[tokio::test]
+async fn a_removed_member_can_be_switched_off_as_soon_as_its_removal_is_acknowledged() {
+    let mut cluster = Cluster::start_with("700");
+    let survivor = cluster.leader().await;
+    let mut members = ClusterClient::new(cluster.client(survivor).await.channel());
+    for place in (0..NAMES.len()).filter(|&place| place != survivor) {
+        let id = cluster.status(place).await.member_id;
+        let deadline = Instant::now() + PATIENCE;
+        while let Err(status) = members.member_remove(MemberRemoveRequest { id }).await {
+            assert!(
+                status.message().contains("unhealthy") && Instant::now() < deadline,
+                "{status}"
+            );
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        cluster.nodes[place].take().unwrap().kill();
+    }
+    cluster.put(survivor, "key", "value").await;
 }
 
 /// A member that is alone syncs lone writes later than one in a larger cluster. While the cluster grows and shrinks

@@ -4,11 +4,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
+use futures_util::stream;
 use proto::etcd::etcdserverpb::cluster_client::ClusterClient;
-use proto::etcd::etcdserverpb::{MemberAddRequest, MoveLeaderRequest};
+use proto::etcd::etcdserverpb::{MemberAddRequest, MemberRemoveRequest, MoveLeaderRequest};
 use proto::peer::peer_client::PeerClient;
-use proto::peer::{HelloRequest, MembersRequest};
+use proto::peer::{AppendRequest, HelloRequest, MembersRequest, Vote};
 use tempfile::TempDir;
+use tonic::transport::Channel;
 
 use crate::members::insist;
 use crate::node::certificates::Authority;
@@ -44,13 +46,12 @@ fn prepare() -> (Cluster, Authority) {
     (cluster, authority)
 }
 
-/// Greets the first member with a certificate, in the name of another member.
-async fn greet(
-    cluster: &mut Cluster,
+/// A client of the first member's peer port that shows a certificate.
+async fn connect(
+    cluster: &Cluster,
     authority: &Authority,
     shown: &str,
-    as_place: usize,
-) -> Result<(), String> {
+) -> Result<PeerClient<Channel>, String> {
     let read = |name: &str| std::fs::read(authority.file(name)).unwrap();
     let options = client::Options {
         tls: client::Tls {
@@ -60,23 +61,102 @@ async fn greet(
         },
         ..client::Options::default()
     };
-    let header = cluster.status(0).await;
-    let from = cluster.status(as_place).await.member_id;
     let connected = options.connect(cluster.peers[0].clone()).await;
-    let channel = connected.map_err(|error| error.to_string())?.channel();
-    let mut request = tonic::Request::new(HelloRequest::default());
+    Ok(PeerClient::new(
+        connected.map_err(|error| error.to_string())?.channel(),
+    ))
+}
+
+/// A request to the member with this status, in the name of another one.
+pub(crate) fn as_member<T>(message: T, to: &client::Status, from: u64) -> tonic::Request<T> {
+    let mut request = tonic::Request::new(message);
     for (name, id) in [
-        ("holdfast-cluster", header.cluster_id),
+        ("holdfast-cluster", to.cluster_id),
         ("holdfast-from", from),
-        ("holdfast-to", header.member_id),
+        ("holdfast-to", to.member_id),
     ] {
         let id = format!("{id:x}").parse().unwrap();
         request.metadata_mut().insert(name, id);
     }
-    let answer = PeerClient::new(channel).hello(request).await;
+    request
+}
+
+/// Greets the first member with a certificate, in the name of another member.
+async fn greet(
+    cluster: &mut Cluster,
+    authority: &Authority,
+    shown: &str,
+    as_place: usize,
+) -> Result<(), String> {
+    let to = cluster.status(0).await;
+    let request = as_member(
+        HelloRequest::default(),
+        &to,
+        cluster.status(as_place).await.member_id,
+    );
+    let answer = connect(cluster, authority, shown)
+        .await?
+        .hello(request)
+        .await;
     answer
         .map(drop)
         .map_err(|status| status.message().to_owned())
+}
+
+#[tokio::test]
+async fn a_removed_member_cannot_take_over_even_on_a_stream_that_was_open() {
+    const TERM: u64 = 1_000;
+    let (mut cluster, authority) = prepare();
+    cluster.start_all();
+    cluster.have_lead(0).await;
+    let (to, removed) = (cluster.status(0).await, cluster.status(2).await.member_id);
+    let takeover = AppendRequest {
+        vote: Some(Vote {
+            term: TERM,
+            voted_for: removed,
+            committed: true,
+        }),
+        ..AppendRequest::default()
+    };
+    let mut peer = connect(&cluster, &authority, "c").await.unwrap();
+    let (sender, receiver) = tokio::sync::oneshot::channel::<AppendRequest>();
+    let later = stream::once(async { receiver.await.unwrap() });
+    let mut open = peer
+        .append(as_member(later, &to, removed))
+        .await
+        .unwrap()
+        .into_inner();
+
+    let mut members = ClusterClient::new(cluster.client(0).await.channel());
+    members
+        .member_remove(MemberRemoveRequest { id: removed })
+        .await
+        .unwrap();
+    sender.send(takeover.clone()).unwrap();
+    assert!(!matches!(open.message().await, Ok(Some(_))));
+    let new = peer
+        .append(as_member(stream::iter([takeover]), &to, removed))
+        .await;
+    assert!(new.unwrap_err().message().contains("removed"));
+    cluster.put(0, "key", "value").await;
+    assert!(cluster.status(0).await.raft_term < TERM);
+}
+
+#[tokio::test]
+async fn a_member_can_be_added_as_soon_as_all_have_been_connected_for_the_health_interval() {
+    let (mut cluster, _authority) = prepare();
+    for flags in &mut cluster.more {
+        flags.retain(|flag| !flag.starts_with("--strict-reconfig-check"));
+    }
+    cluster.start_all();
+    // etcd's clients and tests wait for this long after the members serve, and then ask once.
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    let request = MemberAddRequest {
+        peer_urls: vec!["https://127.0.0.4:1".to_owned()],
+        ..MemberAddRequest::default()
+    };
+    let mut members = ClusterClient::new(cluster.client(0).await.channel());
+    members.member_add(request).await.unwrap();
 }
 
 #[tokio::test]

@@ -192,7 +192,10 @@ fn three_nodes_start_one_is_killed_and_restarted_and_all_stop() {
     assert_eq!((code, names), (Some(0), vec!["n1", "n2", "n3"]), "{text}");
     let peer_port = format!("127.0.0.1:{}", base_port + 1);
     let (code, text) = status(&["--endpoints", &peer_port]);
-    assert!(text.contains("is it a peer port?"), "{text}");
+    assert!(
+        text.contains("cannot connect"),
+        "the peer port speaks only TLS: {text}"
+    );
     assert_eq!(code, Some(1));
     let (code, text) = status(&["--endpoints", &dev.endpoints[0]]);
     assert!(text.contains("Not asked: "), "{text}");
@@ -360,4 +363,17 @@ fn status_explains_why_no_member_answers_and_fails() {
     assert_eq!(code, Some(1));
     assert!(text.starts_with("It does not answer.\n"), "{text}");
     assert!(text.contains("nobody listens there"), "{text}");
+}
+
+#[test]
+fn status_recognizes_a_peer_port() {
+    let folder = TempDir::new().unwrap();
+    let peer = format!("127.0.0.1:{}", node::free_port());
+    let _node = Node::start_with(
+        folder.path(),
+        &[&format!("--listen-peer-urls=http://{peer}")],
+    );
+    let (code, text) = status(&["--endpoints", &peer]);
+    assert!(text.contains("is it a peer port?"), "{text}");
+    assert_eq!(code, Some(1));
 }

@@ -7,5 +7,6 @@ mod flags;
 mod migrate;
 #[path = "../node/mod.rs"]
 mod node;
+mod ports;
 mod takeover;
 mod units;

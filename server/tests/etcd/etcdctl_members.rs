@@ -47,10 +47,12 @@ fn id(member: &Value) -> String {
     format!("{:x}", member["ID"].as_u64().unwrap())
 }
 
+const PEER_PORT: &str = "--listen-peer-urls=http://127.0.0.1:0";
+
 fn start(flags: &[&str]) -> (tempfile::TempDir, PathBuf, Node) {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
-    let node = Node::start_with(&data, flags);
+    let node = Node::start_with(&data, &[flags, &[PEER_PORT]].concat());
     (folder, data, node)
 }
 
@@ -87,7 +89,7 @@ fn a_learner_is_added_changed_and_removed_for_good() {
     etcdctl(&node, &update).unwrap();
     // An acknowledged change stays, even if nothing was flushed.
     node.kill();
-    let node = Node::start_with(&data, &["--name=one"]);
+    let node = Node::start_with(&data, &["--name=one", PEER_PORT]);
     let changed = learner(&node).unwrap();
     assert_eq!(changed["ID"], member["ID"]);
     assert_eq!(
@@ -98,7 +100,7 @@ fn a_learner_is_added_changed_and_removed_for_good() {
     let remove = ["member", "remove", &id(&member)];
     etcdctl(&node, &remove).unwrap();
     assert!(node.terminate().success());
-    let node = Node::start_with(&data, &["--name=one"]);
+    let node = Node::start_with(&data, &["--name=one", PEER_PORT]);
     assert_eq!(members(&node).len(), 1);
     assert_eq!(
         refusal(&node, &remove),
@@ -116,7 +118,7 @@ fn a_member_publishes_its_name_and_addresses_when_they_change() {
     let (_folder, data, node) = start(&["--name=one"]);
     let before = members(&node).remove(0);
     assert!(node.terminate().success());
-    let node = Node::start_with(&data, &["--name=other"]);
+    let node = Node::start_with(&data, &["--name=other", PEER_PORT]);
     let after = members(&node).remove(0);
     assert_eq!(after["name"], "other");
     assert_eq!(after["ID"], before["ID"]);

@@ -149,7 +149,10 @@ fn servers() -> (tempfile::TempDir, Node, Etcd) {
     real::check_version();
     let folder = tempfile::tempdir().unwrap();
     let peer = "--initial-advertise-peer-urls=http://127.0.0.1:1";
-    let node = Node::start_with(&folder.path().join("data"), &[peer]);
+    let node = Node::start_with(
+        &folder.path().join("data"),
+        &[peer, "--listen-peer-urls=http://127.0.0.1:0"],
+    );
     (folder, node, Etcd::start())
 }
 

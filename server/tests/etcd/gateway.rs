@@ -20,7 +20,10 @@ use crate::node::{self, Node, free_port};
 
 fn start(flags: &[&str]) -> (tempfile::TempDir, Node) {
     let folder = tempfile::tempdir().unwrap();
-    let node = Node::start_with(&folder.path().join("data"), flags);
+    let node = Node::start_with(
+        &folder.path().join("data"),
+        &[flags, &["--listen-peer-urls=http://127.0.0.1:0"]].concat(),
+    );
     (folder, node)
 }
 

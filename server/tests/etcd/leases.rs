@@ -370,3 +370,29 @@ fn a_waiter_whose_lease_is_gone_does_not_get_the_lock() {
         "{refused:?}"
     );
 }
+
+#[test]
+fn a_long_lock_queue_is_scanned_outside_the_connection_threads() {
+    let (_folder, node) = start();
+    let endpoint = node.endpoint.clone();
+    for first in (0..12_000).step_by(120) {
+        let waiter =
+            |number| json!({"request_put": {"key": base64(&format!("l/waiter-{number}"))}});
+        let waiters: Vec<Value> = (first..first + 120).map(waiter).collect();
+        call(&endpoint, "kv/txn", &json!({"success": waiters}));
+    }
+    grant(&endpoint, 1, 1_000);
+    let request = json!({"name": base64("l"), "lease": 1});
+    let last = std::thread::spawn(move || call(&endpoint, "lock/lock", &request));
+    let deadline = Instant::now() + PATIENCE;
+    while !http::get(&node.endpoint, "/metrics")
+        .body
+        .contains("\nholdfast_lock_queue_scans_total 1\n")
+    {
+        assert!(Instant::now() < deadline, "no scan was counted");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    let others = json!({"key": base64("l/w"), "range_end": base64("l/x")});
+    call(&node.endpoint, "kv/deleterange", &others);
+    assert_eq!(last.join().unwrap()["key"], base64("l/1"));
+}

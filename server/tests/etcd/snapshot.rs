@@ -26,7 +26,7 @@ fn seeded() -> StdRng {
 }
 
 fn holdfast(arguments: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast-tested"));
+    let mut command = Command::new(testkit::holdfast());
     command.arg("snapshot").args(arguments).output().unwrap()
 }
 
@@ -630,34 +630,68 @@ async fn a_killed_restore_leaves_no_usable_folder_and_can_be_repeated() {
     assert_eq!(answers(&client).await, expected);
 }
 
-/// Three members of a new cluster, each restored from one of these files, and started without the flags of the restore.
-fn restored(folder: &Path, files: [&Path; 3]) -> Vec<Node> {
-    let names = ["a", "b", "c"];
-    let urls = names.map(|_| peer_url());
-    let pairs = names.iter().zip(&urls);
+const NAMES: [&str; 3] = ["a", "b", "c"];
+
+/// Restores one of three members, and starts it without the flags of the restore.
+fn restore_member(folder: &Path, urls: &[String; 3], place: usize, file: &Path) -> Node {
+    let pairs = NAMES.iter().zip(urls);
     let pairs: Vec<_> = pairs.map(|(name, url)| format!("{name}={url}")).collect();
-    for ((name, url), file) in names.iter().zip(&urls).zip(files) {
-        let data_dir = folder.join(name);
-        succeeds(&[
-            "restore",
-            text(file),
-            "--data-dir",
-            text(&data_dir),
-            "--name",
-            name,
-            "--initial-cluster",
-            &pairs.join(","),
-            "--initial-advertise-peer-urls",
-            url,
-            "--initial-cluster-token",
-            "after-the-restore",
-        ]);
+    let (name, url) = (NAMES[place], &urls[place]);
+    let data_dir = folder.join(name);
+    succeeds(&[
+        "restore",
+        text(file),
+        "--data-dir",
+        text(&data_dir),
+        "--name",
+        name,
+        "--initial-cluster",
+        &pairs.join(","),
+        "--initial-advertise-peer-urls",
+        url,
+        "--initial-cluster-token",
+        "after-the-restore",
+    ]);
+    Node::launch(&[], &data_dir, &["--name", name, "--listen-peer-urls", url])
+}
+
+/// Three members of a new cluster, each restored from one of these files.
+fn restored(folder: &Path, files: [&Path; 3]) -> [Node; 3] {
+    let urls = NAMES.map(|_| peer_url());
+    [0, 1, 2].map(|place| restore_member(folder, &urls, place, files[place]))
+}
+
+#[tokio::test]
+async fn a_backup_can_be_restored_a_second_time_machine_by_machine() {
+    let folder = tempfile::tempdir().unwrap();
+    let backup = folder.path().join("backup");
+    let source = Node::start(&folder.path().join("source"));
+    let client = client::raw::connect(source.endpoint.clone()).await.unwrap();
+    client.put("key", "saved").await.unwrap();
+    save(&source.endpoint, &backup);
+    let urls = NAMES.map(|_| peer_url());
+    let first = folder.path().join("first");
+    let mut nodes = Vec::from([0, 1, 2].map(|place| restore_member(&first, &urls, place, &backup)));
+    for node in &mut nodes {
+        node.wait_for_log("ready to serve client requests");
+        let client = client::raw::connect(node.endpoint.clone()).await.unwrap();
+        client.put("key", "later").await.unwrap();
     }
-    let launch = |(name, url): (&&str, &String)| {
-        let flags = ["--name", name, "--listen-peer-urls", url];
-        Node::launch(&[], &folder.join(name), &flags)
-    };
-    names.iter().zip(&urls).map(launch).collect()
+
+    for place in 0..NAMES.len() {
+        nodes.remove(place).kill();
+        let mut node = restore_member(&folder.path().join("second"), &urls, place, &backup);
+        if place == 0 {
+            node.wait_for_log("another restore of the same backup");
+        }
+        nodes.insert(place, node);
+    }
+    for node in &mut nodes {
+        node.wait_for_log("ready to serve client requests");
+        let client = client::raw::connect(node.endpoint.clone()).await.unwrap();
+        assert_eq!(&*client.get("key").await.unwrap().unwrap().value, b"saved");
+        assert!(node.logged("quarantined").is_empty());
+    }
 }
 
 #[tokio::test]

@@ -486,7 +486,7 @@ fn crowd(tls: &Arc<Tls>, endpoint: &str, period: Duration) -> u32 {
 }
 
 #[tokio::test]
-#[ignore = "needs the machine for itself: make test runs it after the others"]
+#[ignore = "asserts on elapsed time: needs a quiet machine"]
 async fn handshakes_at_ten_thousand_a_minute_do_not_double_the_p99_of_others() {
     const TURNS: u32 = 40;
     const TURN: Duration = Duration::from_millis(250);

@@ -392,7 +392,7 @@ mod tests {
         let (auth, leases) = (auth(), Leases::default());
         let term = Term {
             ttl: 60,
-            remaining: 0,
+            ..Term::default()
         };
         leases.grant(7, term);
         leases.grant(8, term);

@@ -11,6 +11,7 @@ use std::io::{self, Seek, Write};
 use std::sync::Arc;
 
 use prost::Message as _;
+use proto::command::Lease;
 use proto::etcd::etcdserverpb::{AlarmMember, AlarmType};
 
 use super::sort::{Sorter, Version};
@@ -265,6 +266,13 @@ fn put_kept<W: Write + Seek>(
         let mut step = || {
             if visited.is_multiple_of(ASK_EVERY) {
                 go_on().map_err(ExportError::Stopped)?;
+            }
+            if bucket == LEASE {
+                // etcd's form has no generation, which means nothing in another log.
+                let mut lease = Lease::decode(value)
+                    .map_err(|_| StoreError::damaged("a lease in family meta cannot be read"))?;
+                lease.generation = 0;
+                return Ok(writer.put(key, &lease.encode_to_vec())?);
             }
             Ok(writer.put(key, value)?)
         };

@@ -111,6 +111,18 @@ pub fn inspect(database: &Database<'_>) -> Result<Summary, ImportError> {
     })
 }
 
+/// Whether any version of any key begins with a prefix.
+pub fn has_prefix(database: &Database<'_>, prefix: &[u8]) -> Result<bool, ImportError> {
+    let mut is_found = false;
+    each(database, KEY, &mut database.seen(), &mut |_, value| {
+        // The import reports a version that cannot be decoded.
+        is_found = is_found
+            || KeyValue::decode(value).is_ok_and(|version| version.key.starts_with(prefix));
+        Ok(())
+    })?;
+    Ok(is_found)
+}
+
 /// Imports everything and makes it durable. Calls `progress` from time to time with what was imported so far.
 pub fn import(
     database: &Database<'_>,

@@ -37,6 +37,7 @@ pub(crate) fn put_lease(out: &mut Vec<u8>, id: i64, term: Term) {
         id,
         ttl: term.ttl,
         remaining_ttl: term.remaining,
+        generation: term.generation,
     };
     out.extend_from_slice(&lease.encode_to_vec());
 }
@@ -55,6 +56,7 @@ pub(crate) fn lease(key: &[u8], stored: &[u8]) -> Result<(i64, Term), StoreError
     let term = Term {
         ttl: lease.ttl,
         remaining: lease.remaining_ttl,
+        generation: lease.generation,
     };
     Ok((id, term))
 }

@@ -35,8 +35,8 @@ pub enum LogError {
     },
     /// A segment is gone.
     #[error(
-        "the raft log is incomplete: {file} is missing, and its entries are still needed. Put it back, or remove \
-         this member from the cluster and add it again with an empty data folder, or restore from a snapshot"
+        "the raft log is incomplete: {file} is missing, and its entries are still needed. Put it back. Otherwise keep \
+         this data folder, and either replace this member with one in a new folder, or restore from a snapshot"
     )]
     Missing {
         /// The segment.

@@ -78,6 +78,12 @@ impl Index {
         Some((tags.create_revision, tags.mod_revision))
     }
 
+    /// The encoded size of a live key with its value, even if the value is not in memory; 0 if there is no such key.
+    pub fn stored_len(&self, key: &[u8]) -> usize {
+        let len = self.get(key).map_or(0, Tip::encoded_len);
+        usize::try_from(len).unwrap_or(usize::MAX)
+    }
+
     pub(crate) fn get(&self, key: &[u8]) -> Option<&Tip> {
         let mut node = self.root.as_ref()?;
         loop {

@@ -1,5 +1,6 @@
 //! Commands about leases.
 
+use proto::command::LeaseExpiry;
 use proto::etcd::etcdserverpb::{
     LeaseCheckpoint, LeaseGrantRequest, LeaseGrantResponse, LeaseRevokeResponse,
 };
@@ -9,15 +10,26 @@ use crate::answer::Refusal;
 use crate::engine::Family;
 use crate::layout;
 use crate::leases::{LeaseChange, Term};
+use crate::level;
 
 impl Writer<'_> {
-    /// Adds a lease.
+    /// Adds a lease, for the entry at `index`.
     pub(crate) fn lease_grant(
         &mut self,
         request: &LeaseGrantRequest,
+        index: u64,
     ) -> Result<LeaseGrantResponse, Refusal> {
         let (id, ttl) = (request.id, request.ttl);
-        let term = Term { ttl, remaining: 0 };
+        let generation = if self.level >= level::LEASE_GENERATIONS {
+            index
+        } else {
+            0
+        };
+        let term = Term {
+            ttl,
+            remaining: 0,
+            generation,
+        };
         if !self.leases.grant(id, term) {
             return Err(Refusal::LeaseExists(id));
         }
@@ -29,6 +41,18 @@ impl Writer<'_> {
             ttl,
             error: String::new(),
         })
+    }
+
+    /// Ends a lease that has run out, unless its id belongs to a later grant by now.
+    pub(crate) fn lease_expire(
+        &mut self,
+        expiry: &LeaseExpiry,
+    ) -> Result<LeaseRevokeResponse, Refusal> {
+        let lease = self.leases.term(expiry.id);
+        if lease.is_some_and(|lease| lease.generation != expiry.generation) {
+            return Err(Refusal::LeaseNotFound(expiry.id));
+        }
+        self.lease_end(expiry.id)
     }
 
     /// Ends a lease: its keys are deleted, in their order, in one revision.

@@ -322,13 +322,8 @@ fn newest(source: &Source<'_>, wish: &Wish<'_>, visit: &mut dyn FnMut(&Record)) 
         if !source.spend(4 * count.min(wish.gathered())) {
             return GIVEN_UP;
         }
-        return arrange(
-            source,
-            wish,
-            tips.take(wish.gathered()).cloned().collect(),
-            count,
-            visit,
-        );
+        let gathered = tips.take(wish.gathered());
+        return arrange(source, wish, candidates(wish, gathered), count, visit);
     }
     if !source.is_page() && !source.spend(count.min(wish.limit)) {
         return GIVEN_UP;
@@ -426,6 +421,25 @@ fn past_in_order(
         Ok(if is_done { Step::Stop } else { Step::Next })
     })?;
     totals(count, count > wish.limit)
+}
+
+/// The tips that can be in the response, in key order, and one more if there is one. A lock asks for the first of thousands
+/// of waiters, which needs neither a copy nor a sort of them all.
+fn candidates<'a>(wish: &Wish<'_>, tips: impl Iterator<Item = &'a Tip>) -> Vec<Tip> {
+    let mut tips: Vec<&Tip> = tips.filter(|tip| wish.passes_filters(tip)).collect();
+    let kept = wish.limit.saturating_add(1);
+    if wish.target != SortTarget::Value && kept < tips.len() {
+        tips.select_nth_unstable_by(kept, |left, right| {
+            let order = match wish.order {
+                SortOrder::Descend => compare(wish.target, right, left),
+                SortOrder::None | SortOrder::Ascend => compare(wish.target, left, right),
+            };
+            order.then_with(|| left.key().cmp(right.key()))
+        });
+        tips.truncate(kept);
+        tips.sort_unstable_by_key(|tip| tip.key());
+    }
+    tips.into_iter().cloned().collect()
 }
 
 /// Filters, sorts, cuts and emits what was gathered.

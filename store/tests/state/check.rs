@@ -139,6 +139,8 @@ pub(crate) fn check_view(machine: &Machine, model: &Model, questions: &[RangeReq
     assert_eq!(view.index.len(), model.state_at(view.revision).len());
     let mut leases = reader.leases().all();
     leases.sort_unstable_by_key(|(id, _)| *id);
+    // The model does not know the indexes of entries.
+    leases.iter_mut().for_each(|(_, term)| term.generation = 0);
     let expected = model.leases.iter().map(|(&id, &term)| (id, term));
     assert_eq!(leases, expected.collect::<Vec<_>>());
     for &id in model.leases.keys() {

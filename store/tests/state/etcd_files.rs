@@ -322,7 +322,7 @@ fn many_leases_are_imported_and_exported_with_bounded_memory() {
         let mut value = proto::command::Lease {
             id,
             ttl: 60,
-            remaining_ttl: 0,
+            ..proto::command::Lease::default()
         }
         .encode_to_vec();
         value.extend_from_slice(&[0x7a, 0x80, 0x80, 0x40]);

@@ -61,7 +61,11 @@ fn of_leases(random: &mut StdRng) -> Op {
             ttl: random.random_range(1..100),
         }),
         6 => Op::LeaseRevoke(LeaseRevokeRequest { id }),
-        7 => Op::LeaseExpiry(LeaseExpiry { id, term }),
+        7 => Op::LeaseExpiry(LeaseExpiry {
+            id,
+            term,
+            generation: u64::MAX,
+        }),
         _ => {
             let checkpoint = |id| LeaseCheckpoint {
                 id,

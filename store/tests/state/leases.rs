@@ -64,6 +64,7 @@ fn the_end_of_a_lease_deletes_its_keys_in_order_in_one_revision() {
     let term = Term {
         ttl: 30,
         remaining: 0,
+        generation: 1,
     };
     assert_eq!(outcome.leases, [LeaseChange::Granted { id: 7, term }]);
     let outcome = apply(&mut machine, vec![revoke(7)]);
@@ -159,7 +160,13 @@ fn commands_of_a_former_leader_do_nothing() {
     let (mut machine, _) = machine();
     apply(&mut machine, vec![grant(7, 1_000), Op::Put(with("a", 7))]);
     // Entries of this test are of term 1.
-    let expiry = |term| Op::LeaseExpiry(LeaseExpiry { id: 7, term });
+    let expiry = |term| {
+        Op::LeaseExpiry(LeaseExpiry {
+            id: 7,
+            term,
+            generation: 1,
+        })
+    };
     for op in [expiry(0), expiry(2), note(2, 7, 10)] {
         assert_eq!(apply_one(&mut machine, op), Err(Refusal::LeaderGone));
     }
@@ -167,6 +174,27 @@ fn commands_of_a_former_leader_do_nothing() {
     assert_eq!(keys_of(&machine, 7), ["a"]);
     assert!(apply_one(&mut machine, expiry(1)).is_ok());
     assert!(machine.reader().leases().is_empty());
+}
+
+#[test]
+fn a_repeated_expiry_does_not_end_a_lease_that_was_granted_again() {
+    let (mut machine, _) = machine();
+    apply(&mut machine, vec![grant(7, 5), Op::Put(with("a", 7))]);
+    let generation = machine.reader().leases().term(7).unwrap().generation;
+    let expiry = Op::LeaseExpiry(LeaseExpiry {
+        id: 7,
+        term: 1,
+        generation,
+    });
+    apply(
+        &mut machine,
+        vec![expiry.clone(), grant(7, 60), Op::Put(with("b", 7))],
+    );
+    assert_eq!(
+        apply_one(&mut machine, expiry),
+        Err(Refusal::LeaseNotFound(7))
+    );
+    assert_eq!(keys(&read(&machine, &range("a", "z")).unwrap()), ["b"]);
 }
 
 #[test]
@@ -193,7 +221,8 @@ fn leases_are_restored_after_a_restart() {
         leases.term(7),
         Some(Term {
             ttl: 1_000,
-            remaining
+            remaining,
+            generation: 1,
         })
     );
     assert_eq!(leases.term(-8).unwrap().left(), 30);

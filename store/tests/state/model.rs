@@ -117,7 +117,13 @@ impl Model {
                 if self.leases.contains_key(&id) {
                     return Err(Refusal::LeaseExists(id));
                 }
-                self.leases.insert(id, Term { ttl, remaining: 0 });
+                self.leases.insert(
+                    id,
+                    Term {
+                        ttl,
+                        ..Term::default()
+                    },
+                );
                 Answer::LeaseGrant(LeaseGrantResponse {
                     header: work.header(),
                     id,
@@ -126,8 +132,10 @@ impl Model {
                 })
             }
             Op::LeaseRevoke(request) => self.end_lease(&mut work, request.id)?,
-            // All entries are of this term.
-            Op::LeaseExpiry(expiry) if expiry.term == 1 => self.end_lease(&mut work, expiry.id)?,
+            // All entries are of this term. Generated expiries are of a generation that no lease has; `leases.rs` has the others.
+            Op::LeaseExpiry(expiry) if expiry.term == 1 => {
+                return Err(Refusal::LeaseNotFound(expiry.id));
+            }
             Op::LeaseCheckpoints(noted) if noted.term == 1 => {
                 for one in &noted.checkpoints {
                     if let Some(term) = self.leases.get_mut(&one.id) {

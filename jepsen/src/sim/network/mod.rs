@@ -18,6 +18,7 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::{AbortHandle, Abortable, Either, select};
@@ -111,6 +112,7 @@ pub struct Network {
     changes: SimWatchSender<u64>,
     keep_alive: Duration,
     promises: Promises,
+    snapshots: Arc<AtomicU64>,
 }
 
 impl std::fmt::Debug for Network {
@@ -137,6 +139,7 @@ impl Network {
             changes: SimWatch::channel(0).0,
             keep_alive,
             promises: Promises::default(),
+            snapshots: Arc::default(),
         }
     }
 
@@ -144,6 +147,12 @@ impl Network {
     #[must_use]
     pub fn promise(&self, member: u64) -> Promise {
         self.promises.of(member)
+    }
+
+    /// How many snapshots members have installed.
+    #[must_use]
+    pub fn snapshots_installed(&self) -> u64 {
+        self.snapshots.load(Ordering::Relaxed)
     }
 
     /// A member's way to the others, for one of its lives.
@@ -295,16 +304,22 @@ impl Ends {
 
     /// The member that was called, if it answers. It is found by its life, which cannot end while this runs.
     fn overheard(&self, inbound: &Inbound) -> Option<Arc<dyn Peer>> {
-        let local = inbound.local()?;
         let member = {
             let state = self.network.state.lock();
             let mut ends = [self.from, self.to].into_iter();
             ends.find(|member| state.hosts[member].group == self.life)?
         };
+        let caller = if member == self.to {
+            self.from
+        } else {
+            self.to
+        };
+        let local = inbound.local(caller)?;
         Some(Arc::new(Overheard {
             member,
             local,
             promises: self.network.promises.clone(),
+            snapshots: Arc::clone(&self.network.snapshots),
         }))
     }
 
@@ -466,7 +481,13 @@ impl Link {
         let Acquainted { greeter, lives } = &*self.acquainted;
         if lives.lock().get(&self.to) != Some(&ends.life) {
             let greeting = greeter.greet(self.to)?;
-            let reply = self.hello(greeting.request()).await?;
+            let reply = match self.hello(greeting.request()).await {
+                Err(error @ LinkError::Removed(_)) => {
+                    greeting.refused_for_removal();
+                    return Err(error);
+                }
+                reply => reply?,
+            };
             greeter.answered(greeting, reply).await?;
             lives.lock().insert(self.to, ends.life);
         }
@@ -668,6 +689,7 @@ fn starting() -> LinkError {
 fn over_the_wire<T>(answer: Result<T, LinkError>) -> Result<T, LinkError> {
     answer.map_err(|error| match error {
         LinkError::Refused(reason) => LinkError::Refused(reason),
+        LinkError::Removed(by) => LinkError::Removed(by),
         other => LinkError::Broken(other.to_string()),
     })
 }

@@ -11,6 +11,7 @@ use proto::peer::{
     AppendReply, AppendRequest, ForwardReply, ForwardRequest, HashReply, HashRequest, HelloReply,
     HelloRequest, LeasesReply, LeasesRequest, ReadIndexReply, ReadIndexRequest, SnapshotReply,
     SnapshotRequest, TransferLeaderReply, TransferLeaderRequest, VoteReply, VoteRequest,
+    snapshot_reply,
 };
 use server::node::BoxFuture;
 use server::peer::{Answers, LinkError, Peer, Requests};
@@ -64,6 +65,8 @@ pub(super) struct Overheard {
     pub(super) member: u64,
     pub(super) local: Arc<dyn Peer>,
     pub(super) promises: Promises,
+    /// Counts the snapshots that members have installed.
+    pub(super) snapshots: Arc<AtomicU64>,
 }
 
 impl Peer for Overheard {
@@ -153,6 +156,14 @@ impl Peer for Overheard {
         &self,
         requests: Requests<SnapshotRequest>,
     ) -> BoxFuture<Result<Answers<SnapshotReply>, LinkError>> {
-        self.local.snapshot(requests)
+        let snapshots = Arc::clone(&self.snapshots);
+        let count = move |response: &Result<SnapshotReply, LinkError>| {
+            let result = response.as_ref().map(|response| &response.result);
+            if matches!(result, Ok(Some(snapshot_reply::Result::Installed(_)))) {
+                snapshots.fetch_add(1, Ordering::Relaxed);
+            }
+        };
+        let opened = self.local.snapshot(requests);
+        Box::pin(opened.map(|responses| Ok(Box::pin(responses?.inspect(count)) as Answers<_>)))
     }
 }

@@ -312,6 +312,9 @@ impl Mapper {
         {
             return Err("oidc: email not verified".to_owned());
         }
+        if self.name.value(claims).is_ok_and(|name| name.is_array()) {
+            return Err("oidc: the username must be text".to_owned());
+        }
         let Ok([name]) = <[String; 1]>::try_from(self.name.texts(claims, "the username")?) else {
             return Err("oidc: the token has no username".to_owned());
         };
@@ -379,6 +382,7 @@ userValidationRules: [{expression: "user.groups.all(group, !group.startsWith('sy
     #[test]
     fn an_address_that_nobody_has_verified_is_no_name() {
         let by_claim = mapper("claimMappings: {username: {claim: email, prefix: ''}}").unwrap();
+        assert!(by_claim.user(&json!({ "email": ["a"] })).is_err());
         assert!(
             by_claim
                 .user(&json!({ "email": "a@b", "email_verified": true }))

@@ -195,7 +195,7 @@ const REFERENCES: [(&str, &[&str]); 5] = [
 ];
 
 /// The names of the objects of a resource that a pod names.
-pub(super) fn named_by(pod: &Value, resource: &str) -> Vec<String> {
+pub fn named_by(pod: &Value, resource: &str) -> Vec<String> {
     let paths = REFERENCES
         .iter()
         .filter(|(one, _)| *one == resource)

@@ -98,21 +98,40 @@ pub fn columns(kind: &Kind) -> &[Column] {
     Look::of(kind).columns
 }
 
-/// A `Table` of the objects of a list. `now` is in seconds since 1970; `metadata` becomes the table's.
-#[must_use]
-pub fn table(
-    kind: &Kind,
-    objects: &[Value],
-    include: Include,
-    has_columns: bool,
-    metadata: Value,
-    now: i64,
-) -> Value {
-    let look = Look::of(kind);
-    let siblings = List::of(objects);
-    let rows = Rows { look, include, now };
-    let rows = objects.iter().map(|object| rows.row(object, &siblings));
-    whole(look.columns, rows.collect(), has_columns, metadata)
+/// Makes the rows of a list one at a time, so that its objects need not all be decoded at once.
+pub struct ListRows<'a> {
+    rows: Rows<'a>,
+    list: List<'a>,
+}
+
+impl<'a> ListRows<'a> {
+    /// Whether a row depends on the other objects of the list. Only one storage class is marked as the default.
+    #[must_use]
+    pub fn needs_list(kind: &Kind) -> bool {
+        kind.group == "storage.k8s.io" && kind.kind == "StorageClass"
+    }
+
+    /// `list` may be empty unless [`Self::needs_list`]. `now` is in seconds since 1970.
+    #[must_use]
+    pub fn new(kind: &'a Kind, list: &'a [Value], include: Include, now: i64) -> Self {
+        let look = Look::of(kind);
+        Self {
+            rows: Rows { look, include, now },
+            list: List::of(list),
+        }
+    }
+
+    /// The row of an object.
+    #[must_use]
+    pub fn row(&self, object: &Value) -> Value {
+        self.rows.row(object, &self.list)
+    }
+
+    /// A `Table` of some rows; `metadata` becomes the table's.
+    #[must_use]
+    pub fn table(&self, rows: Vec<Value>, has_columns: bool, metadata: Value) -> Value {
+        whole(self.rows.look.columns, rows, has_columns, metadata)
+    }
 }
 
 /// A `Table` of one object that is not in a list, as for a get or an event of a watch. It differs from a list of one:
@@ -166,16 +185,6 @@ pub fn partial(object: &Value) -> Value {
     let metadata = metadata.unwrap_or_else(|| Value::Object(Map::new()));
     partial.insert("metadata", metadata);
     Value::Object(partial)
-}
-
-/// The objects of a list reduced to their metadata; `metadata` becomes the list's.
-#[must_use]
-pub fn partial_list(objects: &[Value], metadata: Value) -> Value {
-    let items: Vec<Value> = objects.iter().map(partial).collect();
-    let mut list = json!({ "kind": "PartialObjectMetadataList", "apiVersion": "meta.k8s.io/v1" });
-    list["metadata"] = metadata;
-    list["items"] = items.into();
-    list
 }
 
 fn whole(columns: &[Column], rows: Vec<Value>, has_columns: bool, metadata: Value) -> Value {

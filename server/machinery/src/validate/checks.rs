@@ -35,6 +35,7 @@ pub(super) fn check(name: &str) -> Option<Check> {
         "range" => address::check_any_range,
         "absolutePath" => volume::check_absolute,
         "relativePath" => volume::check_relative,
+        "descendingPath" => volume::check_descending,
         "noBacksteps" => volume::check_no_backsteps,
         // Lists and maps.
         "unique" => |list, report| report.check_unique(list.items()),
@@ -49,6 +50,7 @@ pub(super) fn check(name: &str) -> Option<Check> {
         "template" => pod::check_template,
         "metadataOfTemplate" => pod::check_metadata,
         "hostNetwork" => pod::check_host_network,
+        "sysctlName" => pod::check_sysctl_name,
         "dns" => pod::check_dns,
         "searches" => pod::check_searches,
         "schedulingGates" => pod::check_gates,
@@ -128,6 +130,7 @@ pub(super) fn check(name: &str) -> Option<Check> {
         "wholeBytes" => warnings::check_bytes,
         "requestsAndLimits" => warnings::check_quota,
         "certificate" => warnings::check_certificate,
+        "podSecurityLabels" => warnings::check_pod_security,
         "lowercaseDriver" => warnings::check_driver,
         _ => return None,
     };
@@ -151,6 +154,7 @@ pub(super) fn comparison(name: &str) -> Option<Comparison> {
         "changeOfNode" => cluster::check_node,
         "changeOfScopes" => cluster::check_scope_change,
         "priorityClass" => cluster::check_priority_class,
+        "trustBundleName" => config::check_trust_bundle_name,
         "configMap" => config::check_config_map,
         "secret" => config::check_secret,
         "eventOfCore" => event::check_core,

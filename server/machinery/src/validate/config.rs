@@ -135,3 +135,22 @@ fn check_document(place: &Place<'_>, report: &mut Report) {
         format!("json: cannot unmarshal {kind} into Go value of type map[string]interface {{}}");
     report.invalid_value(place, json!(HIDDEN), detail);
 }
+
+/// The name of a ClusterTrustBundle begins with its signer, so that nobody can publish a bundle under another signer's name.
+pub(super) fn check_trust_bundle_name(new: &Place<'_>, _: Option<&Place<'_>>, report: &mut Report) {
+    let (name, signer) = (new.at("metadata.name"), new.at("spec.signerName").text());
+    let prefix = format!("{}:", signer.replace('/', ":"));
+    if signer.is_empty() && name.text().contains(':') {
+        report.invalid(
+            &name,
+            "ClusterTrustBundle without signer name must not have \":\" in its name",
+        );
+    } else if !signer.is_empty() && !name.text().starts_with(&prefix) {
+        report.invalid(
+            &name,
+            format!(
+                "ClusterTrustBundle for signerName {signer} must be named with prefix {prefix}"
+            ),
+        );
+    }
+}

@@ -282,6 +282,9 @@ fn check_devices(devices: &Place<'_>, pod: &Pod<'_>, report: &mut Report) {
         if !paths.insert(path.text()) {
             report.invalid_text(&path, "must be unique");
         }
+        if path.text().split('/').any(|part| part == "..") {
+            report.invalid_text(&path, "can not contain backsteps ('..')");
+        }
     }
 }
 

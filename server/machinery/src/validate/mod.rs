@@ -119,8 +119,7 @@ pub(crate) fn embedded(metadata: &Value) -> Vec<FieldError> {
 }
 
 /// Checks a changed object: by the rules for new ones, and for changes that are not allowed. `subresource` is the one
-/// that was written, or empty. For the status and for a binding, only their own rules apply. Other subresources, such as
-/// `ephemeralcontainers`, may change what an update may not.
+/// that was written, or empty. The caller has restored the fields that the subresource may not change.
 pub fn updated(kind: &Kind, new: &Value, old: &Value, subresource: &str) -> Vec<FieldError> {
     let mut report = Report::default();
     let (new, old) = (checked_form(kind, new), checked_form(kind, old));
@@ -128,8 +127,18 @@ pub fn updated(kind: &Kind, new: &Value, old: &Value, subresource: &str) -> Vec<
     let (metadata, before) = (new.at("metadata"), old.at("metadata"));
     metadata::check(kind, &metadata, &mut report);
     metadata::check_change(kind, &metadata, &before, &mut report);
+    if kind.kind == "Pod" && kind.custom.is_none() {
+        pod::check_annotation_update(&new, &old, &mut report);
+    }
     match subresource {
-        "" | "scale" => {
+        "status" => {
+            let name = format!("{} status", rows::name_of(kind));
+            rows::check_object(&name, &new, Some(&old), &mut report);
+        }
+        "binding" => rows::check("Pod binding", &new, &mut report),
+        "ephemeralcontainers" => pod::check_ephemeral_containers(&new, &old, &mut report),
+        "resize" => pod::check_resize(&new, &old, &mut report),
+        _ => {
             let pod = if kind.kind == "Pod" {
                 "spec"
             } else {
@@ -140,13 +149,6 @@ pub fn updated(kind: &Kind, new: &Value, old: &Value, subresource: &str) -> Vec<
                 && new.at(pod).value == old.at(pod).value;
             check_kind(kind, &new, Some(&old), &mut report);
         }
-        "status" => {
-            let name = format!("{} status", rows::name_of(kind));
-            rows::check_object(&name, &new, Some(&old), &mut report);
-        }
-        "binding" => rows::check("Pod binding", &new, &mut report),
-        // Compare the new object with itself, so that only the rules for new objects apply.
-        _ => check_kind(kind, &new, Some(&new), &mut report),
     }
     let mut errors = report.into_errors();
     if let Some(custom) = &kind.custom {

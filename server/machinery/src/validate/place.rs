@@ -163,7 +163,8 @@ const AMOUNTS: [&str; 4] = ["capacity", "limits", "overhead", "requests"];
 /// Values deeper than this are never the same: no kind has any, and the stack is finite.
 const DEEPEST: usize = 200;
 
-/// Whether two values mean the same: a missing value is the same as an empty one or zero.
+/// Whether two defaulted values are semantically equal. Defaulting has removed the zero values that upstream's types cannot
+/// tell from a missing field. So a `0`, `false`, `""` or `{}` that is left is a value: `runAsUser: 0` is root.
 pub(crate) fn is_same(one: &Value, other: &Value) -> bool {
     is_same_below(one, other, DEEPEST)
 }
@@ -182,14 +183,14 @@ fn is_same_below(one: &Value, other: &Value, depth: usize) -> bool {
             one.iter().all(is_in_both)
                 && other
                     .iter()
-                    .all(|(key, value)| one.contains_key(key) || is_zero(value, depth - 1))
+                    .all(|(key, value)| one.contains_key(key) || is_unset(value))
         }
         (Value::Array(one), Value::Array(other)) => {
             let mut pairs = one.iter().zip(other);
             one.len() == other.len()
                 && pairs.all(|(one, other)| is_same_below(one, other, depth - 1))
         }
-        (Value::Null, other) | (other, Value::Null) => is_zero(other, depth),
+        (Value::Null, other) | (other, Value::Null) => is_unset(other),
         _ => one == other,
     }
 }
@@ -207,18 +208,8 @@ fn are_same_amounts(one: &Value, other: &Value) -> bool {
     one.len() == other.len() && one.iter().all(is_same)
 }
 
-/// Whether a value is the zero value of upstream's type.
-fn is_zero(value: &Value, depth: usize) -> bool {
-    match value {
-        Value::Null | Value::Bool(false) => true,
-        Value::Bool(true) => false,
-        Value::Number(number) => number.as_f64() == Some(0.0),
-        Value::String(text) => text.is_empty(),
-        Value::Array(items) => items.is_empty(),
-        Value::Object(entries) => {
-            depth > 0 && entries.values().all(|value| is_zero(value, depth - 1))
-        }
-    }
+fn is_unset(value: &Value) -> bool {
+    value.is_null() || value.as_array().is_some_and(Vec::is_empty)
 }
 
 /// The fields that differ, for people. Upstream shows a difference of its Go types instead.
@@ -258,11 +249,12 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_field_is_equal_to_an_empty_field() {
-        assert!(is_same(
-            &json!({ "a": 1 }),
-            &json!({ "a": 1, "b": [], "c": { "d": "" } })
-        ));
+    fn a_zero_value_differs_from_a_missing_field() {
+        for zero in [json!(0), json!(false), json!(""), json!({})] {
+            let set = json!({ "a": zero });
+            assert!(!is_same(&set, &json!({})) && !is_same(&json!({}), &set));
+        }
+        assert!(is_same(&json!({ "a": 1 }), &json!({ "a": 1, "b": [] })));
         assert!(is_same(&json!({ "b": null }), &json!({})));
         assert!(!is_same(&json!({ "a": 1 }), &json!({ "a": 2 })));
         assert!(!is_same(&json!([1]), &json!([1, 2])));

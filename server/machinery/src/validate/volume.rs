@@ -85,6 +85,7 @@ pub(super) fn check_source(volume: &Place<'_>, report: &mut Report) {
     match kind {
         "hostPath" => rows::check("HostPathVolumeSource", source, report),
         "nfs" => check_absolute(&source.at("path"), report),
+        "gitRepo" => check_descending(&source.at("directory"), report),
         _ => {}
     }
     for projection in source.at("sources").items() {
@@ -127,6 +128,8 @@ fn check_projection(projection: &Place<'_>, report: &mut Report) {
         "serviceAccountToken" => {
             rows::check("ServiceAccountTokenProjection", source, report);
         }
+        "clusterTrustBundle" => check_relative(&source.at("path"), report),
+        "podCertificate" => rows::check("PodCertificateProjection", source, report),
         _ => {}
     }
     check_files(kind, source, report);

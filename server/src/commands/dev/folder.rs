@@ -26,6 +26,9 @@ pub(super) struct Plan {
     pub(super) tls: bool,
     #[serde(default)]
     pub(super) etcd_only: bool,
+    /// Whether the members use TLS with a CA of their own. Only clusters that an earlier version made do not.
+    #[serde(default)]
+    pub(super) peer_ca: bool,
 }
 
 impl Plan {
@@ -35,6 +38,7 @@ impl Plan {
             base_port: options.base_port.unwrap_or(2379),
             tls: options.tls.unwrap_or(false),
             etcd_only: options.etcd_only.unwrap_or(false),
+            peer_ca: true,
         }
     }
 
@@ -129,6 +133,7 @@ impl Folder {
             base_port: options.base_port.unwrap_or(known.base_port),
             tls: options.tls.unwrap_or(known.tls),
             etcd_only: options.etcd_only.unwrap_or(known.etcd_only),
+            peer_ca: known.peer_ca,
         };
         if has_nodes && !options.is_fresh && plan != known {
             let Plan {
@@ -136,6 +141,7 @@ impl Folder {
                 base_port,
                 tls,
                 etcd_only,
+                ..
             } = known;
             return Err(format!(
                 "{} has a cluster with --nodes {nodes} --base-port {base_port} --tls={tls} --etcd-only={etcd_only}; use \
@@ -171,6 +177,11 @@ impl Folder {
     /// The certificates, for all nodes.
     pub(super) fn certificates(&self) -> PathBuf {
         self.path.join("pki")
+    }
+
+    /// The certificates with which the nodes reach each other. The Kubernetes API's CA also signs for users.
+    pub(super) fn peer_certificates(&self) -> PathBuf {
+        self.certificates().join("peer")
     }
 
     /// The file that a node logs to.
@@ -291,6 +302,7 @@ mod tests {
             base_port: 2379,
             tls: false,
             etcd_only: false,
+            peer_ca: true,
         };
         assert_eq!(plan.ports(0), [2379, 2380, 2381]);
         assert_eq!(plan.ports(2), [2399, 2400, 2401]);

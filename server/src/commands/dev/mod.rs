@@ -78,7 +78,9 @@ fn launch(options: &DevOptions) -> Result<ExitCode, Failure> {
         &[Config::default().services.first().into()],
     )
     .and_then(|pki| pki.members());
-    let dialer = certificates
+    let peers = Pki::open_authority(&folder.peer_certificates()).and_then(|pki| pki.members());
+    let dialer = peers
+        .and(certificates)
         .and_then(Tls::open)
         .map(|tls| Dialer::new(Some(tls)))
         .map_err(|error| format!("cannot make certificates: {error}"))?;

@@ -23,14 +23,11 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// The longest log line that is worth showing.
 const LONGEST_LINE: u64 = 64 << 10;
 
-/// The flags for TLS, and the files among the certificates.
-const TLS: [(&str, &str); 6] = [
-    ("--cert-file", "member.crt"),
-    ("--key-file", "member.key"),
-    ("--trusted-ca-file", "ca.crt"),
-    ("--peer-cert-file", "member.crt"),
-    ("--peer-key-file", "member.key"),
-    ("--peer-trusted-ca-file", "ca.crt"),
+/// The flags for TLS, and the files among the certificates. The flags for peers begin with `peer-`.
+const TLS: [(&str, &str); 3] = [
+    ("cert-file", "member.crt"),
+    ("key-file", "member.key"),
+    ("trusted-ca-file", "ca.crt"),
 ];
 
 /// One node: how to start it, how it runs and how it is.
@@ -40,8 +37,10 @@ pub(super) struct Process {
     pub(super) client: String,
     peer: String,
     api: String,
-    /// Whether clients and other nodes connect with TLS.
+    /// Whether clients connect with TLS.
     has_tls: bool,
+    /// The certificates for peers, if they use TLS.
+    peer_certificates: Option<PathBuf>,
     /// Whether it serves the resource API.
     has_api: bool,
     /// The certificates, which all nodes share.
@@ -61,6 +60,11 @@ pub(super) struct Process {
     restarts_since: Option<Instant>,
 }
 
+fn url(has_tls: bool, address: &str) -> String {
+    let scheme = if has_tls { "https" } else { "http" };
+    format!("{scheme}://{address}")
+}
+
 impl Process {
     /// The node at a place, which does not run yet.
     pub(super) fn new(folder: &Folder, place: u16, name: &str) -> Self {
@@ -71,6 +75,11 @@ impl Process {
             peer: format!("127.0.0.1:{peer}"),
             api: format!("127.0.0.1:{api}"),
             has_tls: folder.plan().tls,
+            peer_certificates: if folder.plan().peer_ca {
+                Some(folder.peer_certificates())
+            } else {
+                folder.plan().tls.then(|| folder.certificates())
+            },
             has_api: !folder.plan().etcd_only,
             certificates: folder.certificates(),
             data_dir: folder.data_dir(name),
@@ -105,19 +114,18 @@ impl Process {
         self.endpoint = Endpoint::new(&self.client_url(), dialer, PATIENCE);
     }
 
-    fn url(&self, address: &str) -> String {
-        let scheme = if self.has_tls { "https" } else { "http" };
-        format!("{scheme}://{address}")
+    fn peer_url(&self) -> String {
+        url(self.peer_certificates.is_some(), &self.peer)
     }
 
     /// Where clients connect.
     pub(super) fn client_url(&self) -> String {
-        self.url(&self.client)
+        url(self.has_tls, &self.client)
     }
 
-    /// `n1=http://127.0.0.1:2380`.
+    /// `n1=https://127.0.0.1:2380`.
     pub(super) fn initial_cluster(&self) -> String {
-        format!("{}={}", self.name, self.url(&self.peer))
+        format!("{}={}", self.name, self.peer_url())
     }
 
     /// Starts the node. `initial_cluster` lists the members as for `--initial-cluster`.
@@ -132,12 +140,23 @@ impl Process {
             }
         }
         command.env_remove("NOTIFY_SOCKET");
-        let (client, peer) = (self.client_url(), self.url(&self.peer));
-        if self.has_tls {
+        let (client, peer) = (self.client_url(), self.peer_url());
+        let client_certificates = self.has_tls.then_some(&self.certificates);
+        for (prefix, folder) in [
+            ("", client_certificates),
+            ("peer-", self.peer_certificates.as_ref()),
+        ] {
+            let Some(folder) = folder else { continue };
             for (flag, file) in TLS {
-                command.arg(flag).arg(self.certificates.join(file));
+                command
+                    .arg(format!("--{prefix}{flag}"))
+                    .arg(folder.join(file));
             }
-            command.args(["--client-cert-auth", "--peer-client-cert-auth"]);
+            command.arg(format!("--{prefix}client-cert-auth"));
+        }
+        if self.peer_certificates.is_none() {
+            // The members' addresses are fixed in their data. Each logs a warning.
+            command.arg("--insecure-peers");
         }
         if self.has_api {
             command

@@ -233,7 +233,8 @@ fn command(command: &Command) -> Value {
         }
         Some(Op::LeaseRevoke(request)) => line["lease_revoke"] = json!({ "id": request.id }),
         Some(Op::LeaseExpiry(expiry)) => {
-            line["lease_expiry"] = json!({ "id": expiry.id, "term": expiry.term });
+            line["lease_expiry"] =
+                json!({ "id": expiry.id, "term": expiry.term, "generation": expiry.generation });
         }
         Some(Op::LeaseCheckpoints(noted)) => {
             let checkpoints = noted.checkpoints.iter();

@@ -25,6 +25,9 @@ use crate::text::human;
 /// The raft log begins after this entry, which stands for everything that was in the file.
 const APPLIED: LogId = LogId { term: 1, index: 1 };
 
+/// Clients of Kubernetes resume at revisions from after the backup. This is more than a week of 1,500 writes a second.
+const KUBERNETES_BUMP: i64 = 1_000_000_000;
+
 /// Makes the folder.
 pub(super) fn run(options: &RestoreOptions) -> Result<(), Failure> {
     let path = &options.file;
@@ -43,7 +46,20 @@ pub(super) fn run(options: &RestoreOptions) -> Result<(), Failure> {
     let config = &options.config;
     let ids: BTreeSet<u64> = members.iter().map(|member| member.id).collect();
     let founders: Vec<u64> = ids.iter().copied().collect();
-    let raised_by = options.bump_revision.unwrap_or(0);
+    let raised_by = match options.bump_revision {
+        Some(bump) => bump,
+        None if import::has_prefix(&database, b"/registry/")
+            .map_err(|error| in_file(&error))? =>
+        {
+            say(&format!(
+                "the snapshot holds Kubernetes objects: raising the revision by {KUBERNETES_BUMP} and marking it compacted, so \
+                 that watchers list again. If you have restored this file before, pass a larger --bump-revision with \
+                 --mark-compacted; --bump-revision=0 keeps the revisions"
+            ));
+            KUBERNETES_BUMP
+        }
+        None => 0,
+    };
     identity.cluster_id =
         identity::restored_cluster_id(&founders, &digest, raised_by, summary.is_auth_enabled);
     let folder = Restoring::begin(&config.data_dir, config.wal_dir.as_deref(), identity)?;
@@ -58,7 +74,7 @@ pub(super) fn run(options: &RestoreOptions) -> Result<(), Failure> {
             },
         },
         members,
-        bump_revision: options.bump_revision,
+        bump_revision: (raised_by > 0).then_some(raised_by),
     };
     let imported = {
         let engine = engine(&folder)?;

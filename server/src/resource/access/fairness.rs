@@ -26,8 +26,8 @@ const SEATS: [usize; 4] = [2, 64, 32, 1];
 /// How many KiB may wait for the clients of a flow to read them: of long answers, and as many again of watches.
 const UNREAD: usize = 64 * 1024;
 
-/// The most that one answer counts for, so that a huge list leaves room for others.
-const HEAVIEST: usize = UNREAD / 16;
+/// What a response counts for if it is encoded while the client reads it.
+pub(crate) const STREAMED_BYTES: usize = 4 << 20;
 
 /// How many requests of a flow may run or wait. Each 64 KiB of a body count as one more.
 const QUEUE: usize = 256;
@@ -101,7 +101,7 @@ impl Unread {
 }
 
 fn kib(bytes: usize) -> u32 {
-    u32::try_from(bytes.div_ceil(1024).min(HEAVIEST)).unwrap_or(u32::MAX)
+    u32::try_from(bytes.div_ceil(1024).min(UNREAD)).unwrap_or(u32::MAX)
 }
 
 impl Room {

@@ -63,7 +63,7 @@ impl Api {
     }
 
     /// `ComponentStatus` is not stored. Of upstream's components, only the store exists here.
-    pub(crate) fn components(&self, request: &Request) -> Result<Reply, Status> {
+    pub(crate) async fn components(&self, request: &Request) -> Result<Reply, Status> {
         let is_well = self.is_well("etcd");
         let (status, message) = if is_well {
             ("True", "ok")
@@ -88,7 +88,9 @@ impl Api {
                 .into_iter()
                 .filter(|one| selector.matches(one))
                 .collect();
-            return list.of_values(&found, &request.wish);
+            return list
+                .decoded(&found, |one| Ok(one.clone()), &request.wish)
+                .await;
         }
         if request.target.name != "etcd-0" {
             return Err(Status::not_found(request.about()));

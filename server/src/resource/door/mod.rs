@@ -72,13 +72,13 @@ impl Api {
             Path::Unknown => return Err(unknown()),
             Path::Face(_) if !asked.is_read() => return Err(unknown()),
             _ if !asked.is_read() => return Err(not_allowed()),
-            Path::Root if face::is_page(&asked) => return self.face("", query).await,
+            Path::Root if face::is_page(&asked) => return self.face("", query, &pass.user).await,
             Path::Face(name) => {
                 let _seat = self
                     .fairness
                     .seat(&pass.user, visit.peer.address.ip(), Sort::Get, 0)
                     .await?;
-                return self.face(name, query).await;
+                return self.face(name, query, &pass.user).await;
             }
             Path::Version => return Ok(documents::version()),
             Path::Health(check) => return self.health(check, query).ok_or_else(unknown),
@@ -264,7 +264,9 @@ impl Api {
 
     async fn fulfil(&self, request: &Request) -> Result<Reply, Status> {
         match (request.verb, request.target.subresource.as_str()) {
-            ("get" | "list", "") if !request.kind.is_stored() => self.components(request),
+            ("get" | "list", "") if !request.kind.is_stored() => {
+                Box::pin(self.components(request)).await
+            }
             ("get", "scale") => self.get_scale(request).await,
             ("get", _) => self.get(request).await,
             ("list", _) => self.list(request).await,
@@ -390,10 +392,13 @@ fn check_offered(request: &Request) -> Result<(), Status> {
         "update" | "patch" => !target.name.is_empty(),
         verb => !verb.is_empty(),
     };
-    if !is_offered
-        || !fits_path
-        || kind.namespaced && target.namespace.is_empty() && !matches!(*verb, "list" | "watch")
-    {
+    let lacks_namespace =
+        kind.namespaced && target.namespace.is_empty() && !matches!(*verb, "list" | "watch");
+    // Clients such as Crossplane rely on this difference between custom and built-in resources.
+    if lacks_namespace && kind.custom.is_some() {
+        return Err(unknown());
+    }
+    if !is_offered || !fits_path || lacks_namespace {
         return Err(not_allowed());
     }
     Ok(())

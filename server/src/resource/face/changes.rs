@@ -16,6 +16,8 @@ use tokio::time::{Instant, sleep_until};
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 
+use super::Viewer;
+use super::keys::ALL;
 use crate::etcd::Body;
 use crate::resource::live::Catalogue;
 use crate::resource::objects::Registry;
@@ -42,12 +44,13 @@ struct Tail {
     catalogue: watch::Receiver<Arc<Catalogue>>,
     /// Changes up to this revision are older than the request, so their time must be looked up.
     past: i64,
+    viewer: Viewer,
 }
 
 impl Api {
     /// With `since`, the stream begins with the changes after that revision, but not more than [`PAST`] revisions ago, and
     /// as far as history is kept. The first line says where it begins.
-    pub(super) fn changes(&self, query: &Query) -> Response<Body> {
+    pub(super) fn changes(&self, query: &Query, viewer: Viewer) -> Response<Body> {
         let view = self.registry.reader().view();
         let oldest = (view.revision - PAST).max(view.compact_revision - 1).max(0);
         let since = query.number("since").unwrap_or(view.revision);
@@ -60,6 +63,7 @@ impl Api {
             registry: self.registry.clone(),
             catalogue: self.live.changes(),
             past: view.revision,
+            viewer,
         };
         let (tx, rx) = mpsc::channel(WAITING);
         // There is room: nothing else was sent.
@@ -104,8 +108,12 @@ impl Tail {
     fn tell(&self, events: &[Event]) -> Bytes {
         let now = meta::timestamp(self.registry.now());
         let mut lines = Vec::new();
+        let sees_plain_keys = self.viewer.sees_plain_keys(&self.registry.reader().view());
         for event in events {
             let Some(kv) = &event.kv else { continue };
+            if !sees_plain_keys && !kv.key.starts_with(ALL.as_bytes()) {
+                continue;
+            }
             let what = if event.r#type == EventType::Delete as i32 {
                 "DELETED"
             } else if kv.create_revision == kv.mod_revision {

@@ -6,6 +6,7 @@ use machinery::status::Status;
 use proto::etcd::etcdserverpb::RangeRequest;
 use store::View;
 
+use super::Viewer;
 use super::keys::ALL;
 use crate::resource::Api;
 use crate::resource::objects::end_of_prefix;
@@ -19,7 +20,7 @@ const MOST_KEYS: i64 = 1000;
 
 impl Api {
     /// Counts in the index: no object is read.
-    pub(super) fn counts(&self) -> Result<Value, Status> {
+    pub(super) fn counts(&self, viewer: Viewer) -> Result<Value, Status> {
         let view = self.registry.reader().view();
         let mut known = 0;
         let mut kinds = Vec::new();
@@ -39,7 +40,7 @@ impl Api {
             }));
         }
         let mut plain = 0;
-        for part in PLAIN {
+        for part in plain_ranges(viewer, &view) {
             plain += self.registry.range(&view, &request(part, true))?.count;
         }
         Ok(json!({
@@ -53,12 +54,12 @@ impl Api {
     }
 
     /// The names of the first keys that etcd's clients made.
-    pub(super) fn plain_keys(&self, query: &Query) -> Result<Value, Status> {
+    pub(super) fn plain_keys(&self, query: &Query, viewer: Viewer) -> Result<Value, Status> {
         let limit = query.number("limit").unwrap_or(MOST_KEYS);
         let limit = limit.clamp(1, MOST_KEYS);
         let view = self.registry.reader().view();
         let mut keys: Vec<Value> = Vec::new();
-        for part in PLAIN {
+        for part in plain_ranges(viewer, &view) {
             let wanted = RangeRequest {
                 keys_only: true,
                 // Ask for one more than needed: if it comes, there are more.
@@ -87,6 +88,14 @@ impl Api {
         };
         Ok(self.registry.range(view, &request)?.count)
     }
+}
+
+fn plain_ranges(viewer: Viewer, view: &View) -> impl Iterator<Item = [&'static str; 2]> {
+    viewer
+        .sees_plain_keys(view)
+        .then_some(PLAIN)
+        .into_iter()
+        .flatten()
 }
 
 fn request([key, range_end]: [&'static str; 2], count_only: bool) -> RangeRequest {

@@ -7,11 +7,12 @@ use machinery::json::{Value, json};
 use machinery::status::{Reason, Status};
 use store::Version;
 
-use super::keys::Owner;
-use crate::resource::access::who::accounts;
+use super::Viewer;
+use super::keys::{ALL, Owner};
+use crate::api_marker::SIGNING_KEY;
 use crate::resource::objects::stored;
 use crate::resource::request::path::Query;
-use crate::resource::{Api, error, meta};
+use crate::resource::{Api, error, meta, strategy};
 
 /// The most revisions in one answer. With `before`, the next answer continues from there.
 const REVISIONS: usize = 100;
@@ -20,23 +21,35 @@ const REVISIONS: usize = 100;
 const BYTES: usize = 4 * 1024 * 1024;
 
 impl Api {
-    pub(super) fn history(&self, query: &Query) -> Result<Value, Status> {
+    pub(super) async fn history(&self, query: &Query, viewer: Viewer) -> Result<Value, Status> {
         let key = query.text("key");
         if key.is_empty() {
             return Err(Status::bad_request("key: is missing"));
         }
-        if key == accounts::KEY {
+        if key == SIGNING_KEY {
             return Err(Status::new(
                 Reason::Forbidden,
                 "this key signs tokens, and is not shown",
             ));
+        }
+        let catalogue = self.live.now();
+        let owner = catalogue.keys.owner(key);
+        // As for any read of a Secret. A partitioned member would not know that etcd's authentication was enabled either.
+        let is_plain = !key.starts_with(ALL);
+        if is_plain || owner.kind.is_some_and(|kind| strategy::is_secret(kind)) {
+            self.registry.barrier().await?;
+        }
+        let view = self.registry.reader().view();
+        if is_plain && !viewer.sees_plain_keys(&view) {
+            let message = "keys outside /registry/ are shown only to system:masters, and only while etcd's authentication is \
+                           disabled; read them with etcdctl";
+            return Err(Status::new(Reason::Forbidden, message));
         }
         let limit = query
             .number("limit")
             .and_then(|limit| limit.try_into().ok());
         let limit = limit.unwrap_or(REVISIONS).clamp(1, REVISIONS);
         let before = query.number("before").filter(|before| *before > 0);
-        let view = self.registry.reader().view();
         let (mut versions, mut bytes, mut has_more) = (Vec::new(), 0, false);
         let visited = self.registry.reader().versions(
             key.as_bytes(),
@@ -56,8 +69,6 @@ impl Api {
             node.stop_for(format!("a history cannot be read: {error}"));
             return Err(error::broken());
         }
-        let catalogue = self.live.now();
-        let owner = catalogue.keys.owner(key);
         let versions: Vec<Value> = versions
             .iter()
             .map(|version| tell(version, &owner))

@@ -13,8 +13,10 @@ mod members;
 use bytes::Bytes;
 use http::header::{ACCEPT, CONTENT_SECURITY_POLICY, HeaderName, VARY};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
+use machinery::access::{MASTERS, User};
 use machinery::json::Value;
 use machinery::status::Status;
+use store::View;
 
 pub(crate) use self::keys::Keys;
 use crate::channel::Dialer;
@@ -42,6 +44,19 @@ const PROTECTION: [(HeaderName, &str); 3] = [
     ),
 ];
 
+/// The user of the web UI.
+#[derive(Clone, Copy)]
+struct Viewer {
+    is_admin: bool,
+}
+
+impl Viewer {
+    /// Whether keys outside `/registry/` may be shown. RBAC says nothing about them, and the user has none of etcd's roles.
+    fn sees_plain_keys(self, view: &View) -> bool {
+        self.is_admin && !view.auth.is_enabled()
+    }
+}
+
 /// What the page needs beside the store.
 pub(crate) struct Face {
     asked: members::Asked,
@@ -60,16 +75,24 @@ impl Face {
 
 impl Api {
     /// Answers a request for the page, whose name is empty, or for a part of it.
-    pub(crate) async fn face(&self, name: &str, query: &Query) -> Result<Response<Body>, Status> {
+    pub(crate) async fn face(
+        &self,
+        name: &str,
+        query: &Query,
+        user: &User,
+    ) -> Result<Response<Body>, Status> {
+        let viewer = Viewer {
+            is_admin: user.is_in(MASTERS),
+        };
         Ok(protect(match name {
             "" => text("text/html; charset=utf-8", PAGE),
             "page.css" => text("text/css; charset=utf-8", STYLE),
             "page.js" => text("text/javascript; charset=utf-8", SCRIPT),
-            "changes" => self.changes(query),
+            "changes" => self.changes(query, viewer),
             "members" => json(&self.members().await),
-            "counts" => json(&self.counts()?),
-            "keys" => json(&self.plain_keys(query)?),
-            "history" => json(&self.history(query)?),
+            "counts" => json(&self.counts(viewer)?),
+            "keys" => json(&self.plain_keys(query, viewer)?),
+            "history" => json(&self.history(query, viewer).await?),
             _ => return Err(unknown()),
         }))
     }

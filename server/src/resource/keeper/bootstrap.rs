@@ -9,7 +9,7 @@ use machinery::status::{Reason, Status};
 use super::graph::Head;
 use super::reached::keep;
 use super::roles;
-use crate::resource::access::who::accounts;
+use crate::api_marker::SIGNING_KEY;
 use crate::resource::objects::Change;
 use crate::resource::{Api, error, meta};
 
@@ -60,14 +60,14 @@ pub(super) async fn run(api: &Api) -> Result<(), Status> {
 
 /// Makes the key that signs the tokens of service accounts, unless a flag names one.
 async fn make_key(api: &Api) -> Result<(), Status> {
-    let stored = api.registry.look(accounts::KEY)?;
+    let stored = api.registry.look(SIGNING_KEY)?;
     let mut change = Change::default();
     if let Some(stored) = stored {
         // A key that the flags have withdrawn may be stolen. It must not count again after a start without them.
         if api.account_keys()?.lacks(&stored.bytes) {
             change
-                .only_at(accounts::KEY, stored.revision)
-                .delete(accounts::KEY);
+                .only_at(SIGNING_KEY, stored.revision)
+                .delete(SIGNING_KEY);
             api.registry.commit(change, "").await?;
         }
         return Ok(());
@@ -77,8 +77,8 @@ async fn make_key(api: &Api) -> Result<(), Status> {
     }
     let key = rcgen::KeyPair::generate().map_err(|_| error::no_key())?;
     change
-        .only_at(accounts::KEY, 0)
-        .put(accounts::KEY, key.serialize_pem().into(), 0);
+        .only_at(SIGNING_KEY, 0)
+        .put(SIGNING_KEY, key.serialize_pem().into(), 0);
     // If another member was first, its key will do.
     api.registry.commit(change, "").await.map(drop)
 }

@@ -1,5 +1,6 @@
 //! Deletes objects whose owners are gone, and owners that waited for the objects they own.
 
+use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use machinery::kind::Kind;
 use machinery::status::{Reason, Status};
 
 use super::graph::{FOREGROUND, Graph, Head, Metadata, ORPHAN, Owner};
-
+use crate::resource::objects::stored::Stored;
 use crate::resource::write::{Deletion, Edit};
 use crate::resource::{Api, meta};
 
@@ -26,114 +27,166 @@ pub(super) fn kind_of(api: &Api, api_version: &str, kind: &str) -> Option<Arc<Ki
     Some(in_place(found))
 }
 
-/// The owners of an object, as the store has them now. Each is read once, however often it is named.
-struct Owners<'a> {
-    api: &'a Api,
-    owned: &'a Head,
-    /// The uids of the owners that were read, by key. `None` if there is no object.
-    uids: HashMap<String, Option<String>>,
+/// What an owner reference means for its dependent.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Reference {
+    /// The owner exists.
+    Solid,
+    /// The owner is being deleted in the foreground, and waits for its dependents.
+    Waiting,
+    /// The owner is being deleted, and its dependents are to stay.
+    Orphaning,
+    /// The owner does not exist.
+    Dangling,
+    /// The owner cannot be looked up: its kind is not served, or it is namespaced and the dependent is not. Such a
+    /// reference never causes a deletion.
+    Unresolvable,
 }
 
-impl<'a> Owners<'a> {
-    fn of(api: &'a Api, owned: &'a Head) -> Self {
-        Self {
-            api,
-            owned,
-            uids: HashMap::new(),
-        }
-    }
+/// The metadata and the revision of an object, as the store has it now. The graph may be older.
+fn latest(api: &Api, key: &str) -> Result<Option<(Head, i64)>, Status> {
+    let Some(stored) = api.registry.look(key)? else {
+        return Ok(None);
+    };
+    let unreadable = || {
+        Status::new(
+            Reason::InternalError,
+            format!("the metadata of {key} cannot be read"),
+        )
+    };
+    let head = Head::read(&stored.bytes).ok_or_else(unreadable)?;
+    Ok(Some((head, stored.revision)))
+}
 
-    /// Whether an owner exists. `None` if its kind is not served, so that nobody knows.
-    fn has(&mut self, owner: &Owner) -> Result<Option<bool>, Status> {
-        let Some(kind) = kind_of(self.api, &owner.api_version, &owner.kind) else {
-            return Ok(None);
+/// The kind and the key of the object that an owner reference names.
+fn resolve(api: &Api, dependent: &Metadata, reference: &Owner) -> Option<(Arc<Kind>, String)> {
+    let kind = kind_of(api, &reference.api_version, &reference.kind)?;
+    if !kind.is_stored() || kind.namespaced && dependent.namespace.is_empty() {
+        return None;
+    }
+    let namespace = if kind.namespaced {
+        &*dependent.namespace
+    } else {
+        ""
+    };
+    let key = kind.key(namespace, &reference.name);
+    Some((kind, key))
+}
+
+/// Classifies the owner references of an object, in their order. Each owner is read once, however often it is named.
+fn classify(api: &Api, dependent: &Metadata) -> Result<Vec<Reference>, Status> {
+    let mut owners: HashMap<String, Option<(String, Reference)>> = HashMap::new();
+    let classify_one = |reference: &Owner| {
+        let Some((kind, key)) = resolve(api, dependent, reference) else {
+            return Ok(Reference::Unresolvable);
         };
-        let namespace = if kind.namespaced {
-            self.owned.metadata.namespace.as_str()
+        let owner = match owners.entry(key) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => {
+                let owner = api.registry.look(entry.key())?;
+                entry.insert(owner.map(|owner| identify(&owner, &kind)).transpose()?)
+            }
+        };
+        Ok(match owner {
+            Some((uid, class)) if *uid == reference.uid => *class,
+            _ => Reference::Dangling,
+        })
+    };
+    dependent
+        .owner_references
+        .iter()
+        .map(classify_one)
+        .collect()
+}
+
+/// The uid of an owner, and the class of references to it.
+fn identify(owner: &Stored, kind: &Kind) -> Result<(String, Reference), Status> {
+    if let Some(Head { metadata, .. }) = Head::read(&owner.bytes) {
+        let class = if metadata.deletion_timestamp.is_some() && metadata.has_finalizer(ORPHAN) {
+            Reference::Orphaning
+        } else if metadata.is_deleting_dependents() {
+            Reference::Waiting
         } else {
-            ""
+            Reference::Solid
         };
-        let key = kind.key(namespace, &owner.name);
-        if !self.uids.contains_key(&key) {
-            let found = self.api.registry.look(&key)?;
-            let found = found.map(|found| found.value(&kind)).transpose()?;
-            let uid = found.map(|object| meta::text(&object, "uid").to_owned());
-            self.uids.insert(key.clone(), uid);
-        }
-        let uid = self.uids.get(&key).and_then(Option::as_ref);
-        Ok(Some(uid == Some(&owner.uid)))
+        return Ok((metadata.uid, class));
     }
+    // kube-apiserver has stored it as protobuf.
+    let owner = owner.value(kind)?;
+    Ok((meta::text(&owner, "uid").to_owned(), Reference::Solid))
 }
 
-/// Whether an owner is being deleted, but waits until the objects that it owns are gone.
-fn waits(graph: &Graph, owner: &Owner) -> bool {
-    graph.of_uid(&owner.uid).is_some_and(|owner| {
-        let metadata = &owner.metadata;
-        metadata.deletion_timestamp.is_some()
-            && metadata.finalizers.iter().any(|one| one == FOREGROUND)
-    })
-}
-
-/// Whether an object has an owner that exists and will stay.
-fn is_kept(api: &Api, graph: &Graph, owned: &Head) -> Result<bool, Status> {
-    let mut owners = Owners::of(api, owned);
-    for owner in &owned.metadata.owner_references {
-        if !waits(graph, owner) && owners.has(owner)? != Some(false) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
-}
-
-/// Deletes an object if none of its owners exists. Otherwise, removes missing owners from its list.
+/// Deletes an object if none of its owners keeps it. Otherwise, removes the references to owners that are gone or being deleted.
 pub(super) async fn check(api: &Api, graph: &Graph, key: &str) -> Result<bool, Status> {
-    let Some(head) = graph.head(key) else {
+    let Some((head, revision)) = latest(api, key)? else {
         return Ok(true);
     };
-    let mut gone = Vec::new();
-    let mut has_owner = false;
-    let mut only_waiting = true;
-    let mut owners = Owners::of(api, head);
-    for owner in &head.metadata.owner_references {
-        match owners.has(owner)? {
-            Some(false) => gone.push(owner.uid.clone()),
-            _ => {
-                has_owner = true;
-                let blocks = owner.block_owner_deletion == Some(true);
-                only_waiting &= blocks && waits(graph, owner);
-            }
-        }
-    }
     let Some(kind) = kind_of(api, &head.api_version, &head.kind) else {
         return Ok(true);
     };
-    let policy = if !has_owner && !gone.is_empty() {
-        "Background"
-    } else if has_owner && only_waiting {
+    let metadata = &head.metadata;
+    let references = classify(api, metadata)?;
+    let keeps =
+        |reference: &Reference| matches!(reference, Reference::Solid | Reference::Unresolvable);
+    if references.is_empty()
+        || references.contains(&Reference::Orphaning)
+        || references.iter().any(keeps)
+    {
+        let owners = metadata.owner_references.iter().zip(&references);
+        let obsolete: Vec<String> = owners
+            .filter(|(_, reference)| !keeps(reference))
+            .map(|(owner, _)| owner.uid.clone())
+            .collect();
+        return disown(api, &kind, &head, &obsolete).await;
+    }
+    if metadata.deletion_timestamp.is_some() {
+        return Ok(true);
+    }
+    let is_awaited = references.contains(&Reference::Waiting);
+    let mut dependents = graph.owned_by(&metadata.uid);
+    let blocks = |owner: &Owner| owner.block_owner_deletion == Some(true);
+    if is_awaited
+        && metadata.owner_references.iter().any(blocks)
+        && dependents.any(|(_, dependent, _)| dependent.metadata.is_deleting_dependents())
+    {
+        // The references may form a cycle, in which all would wait for each other. The update triggers this check again.
+        return change(
+            api,
+            &kind,
+            &metadata.namespace,
+            &metadata.name,
+            &unblock_owners,
+        )
+        .await;
+    }
+    let policy = if metadata.has_finalizer(ORPHAN) {
+        "Orphan"
+    } else if is_awaited || metadata.has_finalizer(FOREGROUND) {
         "Foreground"
     } else {
-        return disown(api, &kind, head, &gone).await;
+        "Background"
     };
-    delete(api, &kind, head, policy).await
-}
-
-async fn delete(api: &Api, kind: &Arc<Kind>, head: &Head, policy: &str) -> Result<bool, Status> {
-    let metadata = &head.metadata;
     let deletion = Deletion {
         policy: Some(policy.to_owned()),
         uid: Some(metadata.uid.clone()),
+        // The object may get a new owner meanwhile.
+        version: Some(revision.to_string()),
         ..Deletion::default()
     };
-
-    let deleted = api
-        .delete_own(kind, &metadata.namespace, &metadata.name, &deletion)
-        .await;
-    match deleted {
+    let deleted = api.delete_own(&kind, &metadata.namespace, &metadata.name, &deletion);
+    match deleted.await {
         Ok(_) => Ok(true),
-        Err(gone) if gone.reason == Reason::NotFound => Ok(true),
-        // Another object has its name now, or its kind has another definition. The next look at the graph decides.
+        Err(error) if error.reason == Reason::NotFound => Ok(true),
         Err(error) if error.reason == Reason::Conflict => Ok(false),
         Err(error) => Err(error),
+    }
+}
+
+fn unblock_owners(object: &mut Value) {
+    for owner in meta::items_mut(&mut object["metadata"], "ownerReferences") {
+        if let Some(blocks) = owner.get_mut("blockOwnerDeletion") {
+            *blocks = false.into();
+        }
     }
 }
 
@@ -195,46 +248,24 @@ pub(super) async fn finish(api: &Api, graph: &Graph, key: &str) -> Result<bool, 
     let Some(kind) = kind_of(api, &head.api_version, &head.kind) else {
         return Ok(true);
     };
-    let waits_for = |finalizer: &str| metadata.finalizers.iter().any(|one| one == finalizer);
-    let finalizer = if waits_for(ORPHAN) {
-        let mut all_done = true;
-        for (_, owned, _) in graph.owned_by(&metadata.uid) {
-            let Some(kind) = kind_of(api, &owned.api_version, &owned.kind) else {
-                continue;
-            };
-            all_done &= disown(api, &kind, owned, std::slice::from_ref(&metadata.uid)).await?;
-        }
-        if !all_done {
-            return Ok(false);
-        }
-        ORPHAN
-    } else if waits_for(FOREGROUND) {
-        let mut is_blocked = false;
-        for (_, owned, owner) in graph.owned_by(&metadata.uid) {
-            let Some(kind) = kind_of(api, &owned.api_version, &owned.kind) else {
-                continue;
-            };
-            if is_kept(api, graph, owned)? {
-                // Another owner keeps it: take this owner out of its list. That event starts this task again.
-                if !disown(api, &kind, owned, std::slice::from_ref(&metadata.uid)).await? {
-                    return Ok(false);
-                }
-                is_blocked = true;
-                continue;
-            }
-            is_blocked |= owner.block_owner_deletion == Some(true);
-            if owned.metadata.deletion_timestamp.is_none() {
-                delete(api, &kind, owned, "Foreground").await?;
-            }
-        }
-        if is_blocked {
-            // When a blocking object is deleted, the event starts this task again.
-            return Ok(true);
-        }
-        FOREGROUND
-    } else {
+    let finalizer = [ORPHAN, FOREGROUND]
+        .into_iter()
+        .find(|one| metadata.has_finalizer(one));
+    let Some(finalizer) = finalizer else {
         return Ok(true);
     };
+    // A reference that does not resolve to this owner must not hold it: anybody who knows the uid can write one.
+    let holds = |(dependent_key, dependent, reference): (&str, &Head, &Owner)| {
+        dependent_key != key
+            && (finalizer == ORPHAN || reference.block_owner_deletion == Some(true))
+            && kind_of(api, &dependent.api_version, &dependent.kind).is_some()
+            && resolve(api, &dependent.metadata, reference)
+                .is_some_and(|(_, owner_key)| owner_key == key)
+    };
+    if graph.owned_by(&metadata.uid).any(holds) {
+        // Each dependent has a task of its own, and its change starts this one again.
+        return Ok(true);
+    }
     unhold(api, &kind, metadata, finalizer).await
 }
 
@@ -246,6 +277,10 @@ pub(super) async fn unhold(
     finalizer: &str,
 ) -> Result<bool, Status> {
     change(api, kind, &metadata.namespace, &metadata.name, &|object| {
+        // Another object may have the name by now.
+        if meta::text(object, "uid") != metadata.uid {
+            return;
+        }
         let metadata = meta::of(object);
         if let Some(list) = metadata.get_mut("finalizers").and_then(Value::as_array_mut) {
             list.retain(|one| one != finalizer);

@@ -1,6 +1,8 @@
 //! The graph of objects and their owners, and the tasks that follow from a change. This module only computes.
 
 use std::collections::{BTreeSet, HashMap};
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
 
 use machinery::json::Value;
 use serde::Deserialize;
@@ -43,6 +45,17 @@ pub(super) struct Owner {
     pub(super) name: String,
     pub(super) uid: String,
     pub(super) block_owner_deletion: Option<bool>,
+}
+
+impl Metadata {
+    pub(super) fn has_finalizer(&self, finalizer: &str) -> bool {
+        self.finalizers.iter().any(|one| one == finalizer)
+    }
+
+    /// Whether the object is being deleted in the foreground, and waits for its dependents.
+    pub(super) fn is_deleting_dependents(&self) -> bool {
+        self.deletion_timestamp.is_some() && self.has_finalizer(FOREGROUND)
+    }
 }
 
 impl Head {
@@ -130,14 +143,62 @@ pub(super) enum Task {
     Roles,
 }
 
+impl Task {
+    /// The key of its object.
+    pub(super) fn key(&self) -> Option<&str> {
+        match self {
+            Task::Definition(key)
+            | Task::Namespace(key)
+            | Task::Owned(key)
+            | Task::Owner(key)
+            | Task::Protected(key)
+            | Task::Quota(key) => Some(key),
+            Task::Roles => None,
+        }
+    }
+}
+
+/// The keys of dependents, by a hash of their owner's uid. An object can name thousands of owners, so an entry is small.
+#[derive(Debug, Default)]
+struct Dependents {
+    entries: BTreeSet<(u64, Arc<str>)>,
+    hasher: RandomState,
+}
+
+impl Dependents {
+    fn insert(&mut self, key: &str, owners: &[Owner]) {
+        let key: Arc<str> = key.into();
+        for owner in owners {
+            self.entries
+                .insert((self.hasher.hash_one(&*owner.uid), key.clone()));
+        }
+    }
+
+    fn remove(&mut self, key: &str, owners: &[Owner]) {
+        let key: Arc<str> = key.into();
+        for owner in owners {
+            self.entries
+                .remove(&(self.hasher.hash_one(&*owner.uid), key.clone()));
+        }
+    }
+
+    /// The dependents of an owner, and perhaps of another one whose uid has the same hash.
+    fn of(&self, uid: &str) -> impl Iterator<Item = &str> + use<'_> {
+        let hash = self.hasher.hash_one(uid);
+        let entries = self.entries.range((hash, Arc::default())..);
+        entries
+            .take_while(move |(other, _)| *other == hash)
+            .map(|(_, key)| &**key)
+    }
+}
+
 /// All objects.
 #[derive(Debug, Default)]
 pub(super) struct Graph {
     heads: HashMap<String, Head>,
     /// Keys by uid.
     keys: HashMap<String, String>,
-    /// The keys of the objects that an owner has, by the uid of the owner.
-    owned: HashMap<String, BTreeSet<String>>,
+    dependents: Dependents,
     /// Keys of the quotas of a namespace.
     quotas: HashMap<String, BTreeSet<String>>,
 }
@@ -147,22 +208,16 @@ impl Graph {
         self.heads.get(key)
     }
 
-    /// The object of a uid.
-    pub(super) fn of_uid(&self, uid: &str) -> Option<&Head> {
-        self.heads.get(self.keys.get(uid)?)
-    }
-
     /// The objects that an owner has, each with the entry that names the owner.
     pub(super) fn owned_by<'a>(
         &'a self,
         uid: &'a str,
     ) -> impl Iterator<Item = (&'a str, &'a Head, &'a Owner)> {
-        let keys = self.owned.get(uid).into_iter().flatten();
-        keys.filter_map(move |key| {
+        self.dependents.of(uid).filter_map(move |key| {
             let head = self.heads.get(key)?;
             let owners = &head.metadata.owner_references;
             let owner = owners.iter().find(|owner| owner.uid == uid)?;
-            Some((key.as_str(), head, owner))
+            Some((key, head, owner))
         })
     }
 
@@ -195,30 +250,31 @@ impl Graph {
         {
             self.remove(key, tasks);
         }
-        let new: BTreeSet<&str> = metadata
-            .owner_references
-            .iter()
-            .map(|owner| owner.uid.as_str())
-            .collect();
-        if let Some(old) = self.heads.get(key) {
-            for owner in &old.metadata.owner_references {
-                if !new.contains(owner.uid.as_str()) {
-                    forget(&mut self.owned, &owner.uid, key);
-                    if let Some(key) = self.keys.get(&owner.uid) {
-                        tasks.insert(Task::Owner(key.clone()));
-                    }
-                }
-            }
+        let old = self.heads.get(key);
+        let old_owners = old.map_or(&[][..], |old| &old.metadata.owner_references);
+        if old_owners != metadata.owner_references {
+            // A former owner may have waited for this object.
+            let keys = old_owners
+                .iter()
+                .filter_map(|owner| self.keys.get(&owner.uid));
+            tasks.extend(keys.map(|key| Task::Owner(key.clone())));
+            self.dependents.remove(key, old_owners);
+            self.dependents.insert(key, &metadata.owner_references);
         }
-        for uid in &new {
-            let owned = self.owned.entry((*uid).to_owned()).or_default();
-            owned.insert(key.to_owned());
-        }
-        if !new.is_empty() && !head.is_being_deleted() {
+        if !metadata.owner_references.is_empty() {
             tasks.insert(Task::Owned(key.to_owned()));
         }
         if head.has_work() {
             tasks.insert(Task::Owner(key.to_owned()));
+            if old
+                .is_none_or(|old| !old.has_work() || old.metadata.finalizers != metadata.finalizers)
+            {
+                tasks.extend(
+                    self.dependents
+                        .of(&metadata.uid)
+                        .map(|key| Task::Owned(key.to_owned())),
+                );
+            }
         }
         if head.is_protected() {
             tasks.insert(Task::Protected(key.to_owned()));
@@ -265,14 +321,14 @@ impl Graph {
         let metadata = head.metadata;
         self.look_at_quotas(&metadata.namespace, tasks);
         self.keys.remove(&metadata.uid);
+        self.dependents.remove(key, &metadata.owner_references);
         for owner in &metadata.owner_references {
-            forget(&mut self.owned, &owner.uid, key);
             if let Some(key) = self.keys.get(&owner.uid) {
                 tasks.insert(Task::Owner(key.clone()));
             }
         }
-        for owned in self.owned.get(&metadata.uid).into_iter().flatten() {
-            tasks.insert(Task::Owned(owned.clone()));
+        for owned in self.dependents.of(&metadata.uid) {
+            tasks.insert(Task::Owned(owned.to_owned()));
         }
         if !metadata.namespace.is_empty() {
             let namespace = format!("/registry/namespaces/{}", metadata.namespace);
@@ -334,7 +390,7 @@ mod tests {
         assert_eq!(graph.owned_by("o").count(), 1);
         graph.remove("o", &mut tasks);
         assert_eq!(tasks, BTreeSet::from([Task::Owned("d".into())]));
-        assert!(graph.of_uid("o").is_none());
+        assert!(!graph.keys.contains_key("o"));
     }
 
     #[test]

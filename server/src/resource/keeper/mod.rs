@@ -8,6 +8,7 @@ mod definitions;
 mod garbage;
 mod graph;
 mod namespaces;
+mod queue;
 mod quotas;
 mod reached;
 mod roles;
@@ -17,12 +18,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use machinery::status::Status;
 use proto::etcd::mvccpb::Event;
 use proto::etcd::mvccpb::event::EventType;
 use tokio::time::Instant;
 
 use self::graph::{Graph, Head, Task};
+use self::queue::Queue;
 use crate::resource::objects::end_of_prefix;
 use crate::resource::{Api, strategy};
 use crate::watch::{Create, KeyRange, Listener, Told};
@@ -94,14 +97,14 @@ async fn lead(api: &Arc<Api>) -> Result<(), Status> {
     });
     read.await?;
     drop(view);
-    let mut later = BTreeSet::new();
+    let (mut queue, mut later) = (Queue::default(), BTreeSet::new());
     let mut again = Instant::now() + AGAIN;
     let mut is_while = true;
     loop {
         if !registry.node.status().is_leader {
             return Ok(());
         }
-        while let Some(task) = tasks.pop_first() {
+        while let Some(task) = queue.next(&mut tasks, &graph) {
             // Counting takes long. A quota that was counted before waits, to be counted once for many changes. So do roles.
             if let Task::Quota(key) = &task
                 && !is_while
@@ -117,8 +120,9 @@ async fn lead(api: &Arc<Api>) -> Result<(), Status> {
             if !done(api, &graph, &task).await {
                 later.insert(task);
             }
+            tokio::task::yield_now().await;
             // Take in events before the next task: the work itself causes some.
-            if let Ok(told) = tokio::time::timeout(Duration::ZERO, listener.next()).await {
+            while let Some(told) = listener.next().now_or_never() {
                 match told {
                     Ok(told) => hear(&mut graph, told, &mut tasks)?,
                     Err(_) => return Ok(()),

@@ -30,7 +30,10 @@ pub(super) async fn release(api: &Api, graph: &Graph, key: &str) -> Result<bool,
             pods,
             &metadata.namespace,
         )?;
-        let is_claimed = pods.iter().any(|pod| uses(pod, &metadata.name));
+        let mut is_claimed = false;
+        for pod in pods {
+            is_claimed |= uses(&pod?, &metadata.name);
+        }
         (api.kind("", "v1", "persistentvolumeclaims"), is_claimed)
     };
     if is_used {

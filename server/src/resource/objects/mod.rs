@@ -1,5 +1,6 @@
 //! Objects in the store: read at a revision, and written by transactions that compare revisions.
 
+pub(crate) mod budget;
 mod conversion;
 pub(crate) mod glance;
 mod leases;
@@ -19,6 +20,7 @@ use proto::etcd::etcdserverpb::{
 };
 use store::{Answer, Reader, Record, View};
 
+use crate::api_marker;
 use crate::node::{Call, CallError, Node};
 use crate::resource::error;
 use crate::resource::objects::leases::Leases;
@@ -186,7 +188,20 @@ impl Registry {
 
     /// Carries out a change and returns its revision. `None` if one of its comparisons does not hold. The history of the keys
     /// names the author, who is empty for the server itself.
-    pub(crate) async fn commit(&self, change: Change, author: &str) -> Result<Option<i64>, Status> {
+    pub(crate) async fn commit(
+        &self,
+        mut change: Change,
+        author: &str,
+    ) -> Result<Option<i64>, Status> {
+        if self
+            .reader()
+            .view()
+            .index
+            .revisions(api_marker::KEY.as_bytes())
+            .is_none()
+        {
+            change.put(api_marker::KEY, Bytes::from_static(b"{}"), 0);
+        }
         let request = TxnRequest {
             compare: change.compares,
             success: change.operations,

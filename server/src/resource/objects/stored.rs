@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use std::cell::Cell;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -15,6 +16,7 @@ use machinery::kind::Kind;
 use machinery::schema::Schemas;
 use machinery::status::{Reason, Status};
 use machinery::{convert, custom, defaults, owned};
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize as _, Serialize};
 use serde_json::value::RawValue;
@@ -62,16 +64,6 @@ impl Stored {
             return Ok(Object { value, owners });
         }
         self.value(kind).map(Object::of)
-    }
-
-    /// The same to be deleted. That also works if a new definition has made the object too large to be read.
-    pub(crate) fn to_delete(&self, kind: &Kind) -> Result<Object, Status> {
-        self.apart(kind).or_else(|_| {
-            let mut value = read(&self.bytes, kind)?;
-            convert::to_served(kind, &mut value);
-            set_revision(&mut value, self.revision);
-            Ok(Object::of(value))
-        })
     }
 
     /// Appends it as JSON, with its resourceVersion.
@@ -257,19 +249,31 @@ fn put_revision(rest: &[u8], revision: i64, out: &mut Vec<u8>) {
 /// A stored value as a tree, with its resourceVersion.
 pub(crate) fn parse(bytes: &[u8], revision: i64, kind: &Kind) -> Result<Value, Status> {
     let mut value = read(bytes, kind)?;
-    if let Some(custom) = kind.custom.as_ref().filter(|_| !is_served(kind, revision)) {
-        custom::refresh(custom, &mut value).map_err(|why| {
-            let message = format!(
-                "{} {:?} cannot be read: {why}",
-                kind.plural,
-                meta::text(&value, "name")
-            );
-            Status::new(Reason::InternalError, message)
-        })?;
+    if let Some(custom) = kind.custom.as_ref().filter(|_| !is_served(kind, revision))
+        && let Err(why) = custom::refresh(custom, &mut value)
+    {
+        // An error would fail every list of the kind, for all users.
+        value = read(bytes, kind)?;
+        warn_once_a_minute(kind, &value, &why);
     }
     convert::to_served(kind, &mut value);
     set_revision(&mut value, revision);
     Ok(value)
+}
+
+fn warn_once_a_minute(kind: &Kind, object: &Value, why: &str) {
+    static LAST: Mutex<Option<Instant>> = Mutex::new(None);
+    let mut last = LAST.lock();
+    if last.is_none_or(|last| last.elapsed() >= Duration::from_secs(60)) {
+        *last = Some(Instant::now());
+        tracing::warn!(
+            resource = kind.plural,
+            namespace = meta::text(object, "namespace"),
+            name = meta::text(object, "name"),
+            why,
+            "a custom resource does not fit its CRD, and is served as stored, without pruning and defaults; update or delete it"
+        );
+    }
 }
 
 /// A stored value as a tree, as it is.

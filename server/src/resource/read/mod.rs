@@ -11,25 +11,21 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use http::StatusCode;
 use machinery::json::{Value, json};
+use machinery::kind::Kind;
 use machinery::status::{About, Fault, FieldError, Reason, Status};
 use proto::etcd::etcdserverpb::RangeRequest;
 
-use self::pick::{TURN, Wanted};
+use self::pick::Wanted;
 use crate::resource::objects::end_of_prefix;
-use crate::resource::objects::stored;
 use crate::resource::reply::{List, Reply};
 use crate::resource::request::Request;
 use crate::resource::request::negotiate::Form;
-use crate::resource::{Api, error};
+use crate::resource::{Api, error, strategy};
 
 impl Api {
     /// Answers a request for one object.
     pub(crate) async fn get(&self, request: &Request) -> Result<Reply, Status> {
-        match version(request)? {
-            Version::Newest => self.registry.barrier().await?,
-            Version::Any => {}
-            Version::At(revision) => self.registry.reach(revision).await?,
-        }
+        self.catch_up(&request.kind, version(request)?).await?;
         let found = self.registry.look_as(&request.kind, &request.key()).await?;
         let found = found.ok_or_else(|| Status::not_found(request.about()))?;
         if request.wish.form == Form::Whole {
@@ -60,11 +56,7 @@ impl Api {
                 Start::continued(token, &prefix)?
             }
         };
-        match from.wait {
-            Version::Newest => self.registry.barrier().await?,
-            Version::Any => {}
-            Version::At(revision) => self.registry.reach(revision).await?,
-        }
+        self.catch_up(kind, from.wait).await?;
         let view = self.registry.reader().view();
         let revision = match from.exactly {
             Some(revision) if revision > view.revision => {
@@ -118,20 +110,19 @@ impl Api {
             token: last.map(|last| continue_token(last.key(), revision, &prefix)),
             remaining,
         };
-        if request.wish.is_binary {
-            return list.in_protobuf(records, request.wish.form).await;
+        list.reply(records, &request.wish).await
+    }
+
+    /// Waits until this member's state is new enough for a read.
+    async fn catch_up(&self, kind: &Kind, version: Version) -> Result<(), Status> {
+        // Secrets always need the leader: a partitioned member does not learn that a permission was revoked.
+        if version == Version::Newest || strategy::is_secret(kind) {
+            self.registry.barrier().await?;
         }
-        if request.wish.form == Form::Whole {
-            return list.of_records(records);
+        match version {
+            Version::At(revision) => self.registry.reach(revision).await,
+            Version::Newest | Version::Any => Ok(()),
         }
-        let mut objects = Vec::with_capacity(records.len());
-        for (place, record) in records.iter().enumerate() {
-            if place % TURN == TURN - 1 {
-                tokio::task::yield_now().await;
-            }
-            objects.push(stored::parse(record.value(), record.mod_revision(), kind)?);
-        }
-        list.of_values(&objects, &request.wish)
     }
 }
 

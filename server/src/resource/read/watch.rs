@@ -21,9 +21,10 @@ use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::watch;
 use tokio::time::{Instant, Sleep, sleep_until};
 
+use super::Version;
 use super::pick::{Wanted, node};
 use crate::etcd::Body;
-use crate::resource::access::fairness::{Room, Unread};
+use crate::resource::access::fairness::{Room, STREAMED_BYTES, Unread};
 use crate::resource::live::Catalogue;
 use crate::resource::objects::glance::Selection;
 use crate::resource::objects::stored;
@@ -34,7 +35,7 @@ use crate::resource::reply::Wish;
 use crate::resource::reply::binary::{self, Encoder};
 use crate::resource::request::Request;
 use crate::resource::request::negotiate::Form;
-use crate::resource::{Api, error};
+use crate::resource::{Api, error, strategy};
 use crate::watch::{Create, End, KeyRange, Listener, Told};
 
 /// The time between two bookmarks.
@@ -105,6 +106,8 @@ struct Watch {
     prefix: String,
     /// Events up to this revision have been taken in.
     cursor: i64,
+    /// The revision that is replayed, until its first event has been skipped.
+    skip_first_at: Option<i64>,
     /// Lines that are to be sent next.
     waiting: VecDeque<Bytes>,
     is_over: bool,
@@ -142,11 +145,12 @@ impl Api {
             text => Some(read::revision(text)?),
         };
         let begins_with_all = sends_initial.unwrap_or(begins.is_none());
-        match begins {
-            Some(revision) if begins_with_all => self.registry.reach(revision).await?,
-            None if version != "0" => self.registry.barrier().await?,
-            _ => {}
-        }
+        let needed = match begins {
+            Some(revision) if begins_with_all => Version::At(revision),
+            None if version != "0" => Version::Newest,
+            _ => Version::Any,
+        };
+        self.catch_up(&kind, needed).await?;
         let prefix = kind.key(&request.target.namespace, "");
         let view = self.registry.reader().view();
         let start = match begins {
@@ -178,7 +182,14 @@ impl Api {
         let is_shared = request.wish.form == Form::Whole
             && (selection.selector.is_everything() || node.is_some());
         // Subscribe before the list is read, so that no change is lost in between.
-        let source = if is_shared {
+        // A client that resumes at a revision has seen the first event of that revision, but its connection may have broken
+        // before the others.
+        let is_resumed = begins.is_some() && !begins_with_all;
+        let replays =
+            is_resumed && strategy::shares_revisions(&kind) && start > view.compact_revision;
+        let source = if replays {
+            Source::Own(own.listener(&self.registry, start - 1))
+        } else if is_shared {
             let subscription = self.feeds.subscribe(&self.registry, &kind, node);
             own.source(&self.registry, start, subscription)
         } else {
@@ -191,7 +202,13 @@ impl Api {
         };
         let initial = Initial {
             _room: unread
-                .answer(initial.iter().map(|record| record.value().len()).sum())
+                .answer(
+                    initial
+                        .iter()
+                        .map(|record| record.value().len())
+                        .sum::<usize>()
+                        .min(STREAMED_BYTES),
+                )
                 .await,
             records: initial.into_iter(),
             ends_with_bookmark: sends_initial == Some(true) && query.is_set("allowWatchBookmarks"),
@@ -216,6 +233,7 @@ impl Api {
             source,
             prefix,
             cursor: start,
+            skip_first_at: replays.then_some(start),
             waiting: VecDeque::new(),
             is_over: false,
             until: Instant::now() + lasts,
@@ -494,6 +512,9 @@ impl Watch {
         for event in events {
             let Some(kv) = &event.kv else { continue };
             let revision = kv.mod_revision;
+            if self.skip_first_at.take() == Some(revision) {
+                continue;
+            }
             let is_delete = event.r#type == EventType::Delete as i32;
             let is_new = kv.create_revision == revision;
             let before = match &event.prev_kv {

@@ -122,7 +122,7 @@ impl Encoder {
 impl List<'_> {
     /// The answer for stored objects, or for their metadata. Their length comes before them, so all are encoded before
     /// the first is sent.
-    pub(crate) async fn in_protobuf(
+    pub(super) async fn in_protobuf(
         &self,
         records: Vec<Record>,
         form: Form,

@@ -4,6 +4,7 @@ pub(crate) mod binary;
 
 use std::io::Write as _;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use flate2::Compression;
@@ -18,16 +19,20 @@ use http_body_util::{Full, StreamBody};
 use machinery::json::{Value, json};
 use machinery::kind::Kind;
 use machinery::status::Status;
-use machinery::table::{self, Include};
+use machinery::table::{self, Include, ListRows};
 use store::Record;
 
 use crate::etcd::Body;
 use crate::etcd::codec::BrokenOff;
+use crate::resource::access::fairness::STREAMED_BYTES;
 use crate::resource::objects::stored;
 use crate::resource::request::negotiate::Form;
 
 /// A long list is sent in pieces of about this size.
 pub(crate) const PIECE: usize = 128 * 1024;
+
+/// How long a list is encoded before other connections of the thread get their turn.
+const YIELD_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The most bytes of warnings in one answer: clients refuse headers that are too long.
 const MAX_WARNINGS: usize = 4096;
@@ -127,12 +132,12 @@ impl Reply {
         }
     }
 
-    /// How many bytes it has, or the largest number if that is not known yet.
+    /// How many bytes it counts for until the client has read it.
     pub(crate) fn length(&self) -> usize {
         match &self.content {
             Content::Whole(json) => json.len(),
             Content::Binary(pieces) => pieces.iter().map(Vec::len).sum(),
-            Content::Items(_) => usize::MAX,
+            Content::Items(_) => STREAMED_BYTES,
         }
     }
 
@@ -268,18 +273,25 @@ impl List<'_> {
         })
     }
 
-    fn head(&self) -> Vec<u8> {
-        let mut head = stored::write(&self.without_items());
-        head.pop();
-        head.extend_from_slice(b",\"items\":[");
-        head
+    /// The response for stored objects, in the form that the client accepts.
+    pub(crate) async fn reply(&self, records: Vec<Record>, wish: &Wish) -> Result<Reply, Status> {
+        match wish.form {
+            form if wish.is_binary => self.in_protobuf(records, form).await,
+            Form::Whole => self.of_records(records),
+            Form::Table | Form::Metadata => {
+                let parse = |record: &Record| {
+                    stored::parse(record.value(), record.mod_revision(), self.kind)
+                };
+                self.decoded(&records, parse, wish).await
+            }
+        }
     }
 
-    /// The answer for stored objects that are sent whole.
-    pub(crate) fn of_records(&self, records: Vec<Record>) -> Result<Reply, Status> {
+    /// The response for objects that are sent whole.
+    fn of_records(&self, records: Vec<Record>) -> Result<Reply, Status> {
         let mut items = Items {
             kind: self.kind.clone(),
-            head: self.head(),
+            head: open_array(&self.without_items(), "items"),
             records: records.into_iter(),
             is_first: true,
             is_over: false,
@@ -292,32 +304,58 @@ impl List<'_> {
         Ok(Reply::new(StatusCode::OK, Content::Items(items)))
     }
 
-    /// The answer for decoded objects, in the form that was asked for.
-    pub(crate) fn of_values(&self, objects: &[Value], wish: &Wish) -> Result<Reply, Status> {
-        match wish.form {
-            Form::Whole => {
-                let mut out = self.head();
-                for (number, object) in objects.iter().enumerate() {
-                    if number > 0 {
-                        out.push(b',');
-                    }
-                    out.extend_from_slice(&stored::write_typed(self.kind, object));
-                }
-                out.extend_from_slice(b"]}");
-                Ok(Reply::json(StatusCode::OK, out))
-            }
+    /// The response in JSON for objects that must be decoded. Only one is held at a time.
+    pub(crate) async fn decoded<T>(
+        &self,
+        objects: &[T],
+        decode: impl Fn(&T) -> Result<Value, Status>,
+        wish: &Wish,
+    ) -> Result<Reply, Status> {
+        let needs_list = wish.form == Form::Table && ListRows::needs_list(self.kind);
+        let list = objects.iter().filter(|_| needs_list).map(&decode);
+        let list: Vec<Value> = list.collect::<Result<_, _>>()?;
+        let rows = ListRows::new(self.kind, &list, wish.include, wish.now);
+        let mut json = match wish.form {
+            Form::Whole => open_array(&self.without_items(), "items"),
             Form::Table => {
-                let metadata = self.metadata();
-                let table =
-                    table::table(self.kind, objects, wish.include, true, metadata, wish.now);
-                Ok(Reply::value(StatusCode::OK, &table))
+                let mut table = rows.table(Vec::new(), true, self.metadata());
+                table.as_object_mut().map(|table| table.remove("rows"));
+                open_array(&table, "rows")
             }
             Form::Metadata => {
-                let list = table::partial_list(objects, self.metadata());
-                Ok(Reply::value(StatusCode::OK, &list))
+                let list = json!({
+                    "kind": "PartialObjectMetadataList",
+                    "apiVersion": "meta.k8s.io/v1",
+                    "metadata": self.metadata(),
+                });
+                open_array(&list, "items")
+            }
+        };
+        let mut running_since = Instant::now();
+        for object in objects {
+            json.extend(match (wish.form, &decode(object)?) {
+                (Form::Whole, object) => stored::write_typed(self.kind, object),
+                (Form::Table, object) => stored::write(&rows.row(object)),
+                (Form::Metadata, object) => stored::write(&table::partial(object)),
+            });
+            json.push(b',');
+            if running_since.elapsed() >= YIELD_INTERVAL {
+                tokio::task::yield_now().await;
+                running_since = Instant::now();
             }
         }
+        json.pop_if(|last| *last == b',');
+        json.extend_from_slice(b"]}");
+        Ok(Reply::json(StatusCode::OK, json))
     }
+}
+
+/// The JSON of an object, up to the opening bracket of one more field that is an array.
+fn open_array(object: &Value, field: &str) -> Vec<u8> {
+    let mut json = stored::write(object);
+    json.pop();
+    json.extend_from_slice(format!(",\"{field}\":[").as_bytes());
+    json
 }
 
 /// The answer for an error, as protobuf or as JSON.

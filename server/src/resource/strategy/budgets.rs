@@ -22,11 +22,13 @@ pub(super) fn charge(api: &Api, pod: &Value, change: &mut Change) -> Result<(), 
     }
     let kind = api.kind("policy", "v1", "poddisruptionbudgets");
     let namespace = meta::text(pod, "namespace");
-    let mut budgets = objects(api, &api.registry.reader().view(), kind, namespace)?;
-    budgets.retain(|budget| {
+    let is_selected = |budget: &Value| {
         let labels = Labels::of_object(&budget["spec"]["selector"]);
         labels.is_ok_and(|labels| labels.matches(pod))
-    });
+    };
+    let budgets = objects(api, &api.registry.reader().view(), kind, namespace)?;
+    let budgets = budgets.filter(|budget| budget.as_ref().map_or(true, is_selected));
+    let mut budgets: Vec<Value> = budgets.take(2).collect::<Result<_, _>>()?;
     let Some(mut budget) = budgets.pop() else {
         return Ok(());
     };

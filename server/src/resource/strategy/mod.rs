@@ -3,6 +3,7 @@
 mod budgets;
 mod certificates;
 mod definitions;
+mod devices;
 mod pods;
 mod quotas;
 mod services;
@@ -11,7 +12,7 @@ use machinery::custom::definition::CLEANUP;
 use machinery::json::{Value, json};
 use machinery::kind::Kind;
 use machinery::status::Status;
-use store::View;
+use store::{Record, View};
 
 use crate::resource::access::Plugin;
 use crate::resource::objects::Change;
@@ -51,21 +52,33 @@ fn is_service(kind: &Kind) -> bool {
     is(kind, "", "Service")
 }
 
-/// All objects of a kind in a namespace, at a view.
-pub(crate) fn objects(
-    api: &Api,
-    view: &View,
-    kind: &Kind,
-    namespace: &str,
-) -> Result<Vec<Value>, Status> {
-    let records = api.registry.all_at(view, &kind.key(namespace, ""))?;
-    let parsed = records
-        .iter()
-        .map(|record| stored::parse(record.value(), record.mod_revision(), kind));
-    parsed.collect()
+pub(crate) fn is_secret(kind: &Kind) -> bool {
+    is(kind, "", "Secret")
 }
 
-/// The fields that a subresource consists of.
+pub(crate) fn is_job(kind: &Kind) -> bool {
+    is(kind, "batch", "Job")
+}
+
+/// Whether several objects of a kind can change in one revision: a create charges all quotas of its namespace, and
+/// objects with a TTL share leases.
+pub(crate) fn shares_revisions(kind: &Kind) -> bool {
+    is(kind, "", "ResourceQuota") || kind.ttl > 0
+}
+
+/// All objects of a kind in a namespace, at a view. They are decoded one at a time: a tree is many times as large as its text.
+pub(crate) fn objects<'a>(
+    api: &Api,
+    view: &View,
+    kind: &'a Kind,
+    namespace: &str,
+) -> Result<impl Iterator<Item = Result<Value, Status>> + use<'a>, Status> {
+    let records = api.registry.all_at(view, &kind.key(namespace, ""))?;
+    let parse = |record: Record| stored::parse(record.value(), record.mod_revision(), kind);
+    Ok(records.into_iter().map(parse))
+}
+
+/// The top-level fields that a subresource writes. [`merging`] narrows them down.
 pub(crate) fn parts(subresource: &str) -> &'static [&'static str] {
     match subresource {
         "finalize" | "ephemeralcontainers" | "resize" => &["spec"],
@@ -97,6 +110,7 @@ pub(crate) fn creating(
     if is_service(kind) {
         services::creating(api, object, change)?;
     }
+    devices::check_admin_access(api, kind, None, object, change)?;
     if is_signing_request(kind) {
         certificates::creating(object, &request.pass.user);
     }
@@ -198,13 +212,20 @@ fn in_namespace(
     Ok(())
 }
 
-/// Fills in what an update may leave out, because the server wrote it.
+/// Fills in what an update may leave out because the server wrote it, and restores what it may not change.
 pub(crate) fn merging(api: &Api, kind: &Kind, old: &Value, new: &mut Value, subresource: &str) {
     if is_service(kind) && subresource.is_empty() {
         services::merging(old, new);
     }
     if is_signing_request(kind) {
         certificates::merging(old, new, subresource, api.registry.now());
+    }
+    if is_pod(kind) {
+        pods::restrict_to_subresource(old, new, subresource);
+    }
+    // Only the `finalize` subresource changes the finalizers in the spec.
+    if is_namespace(kind) && subresource.is_empty() {
+        new["spec"] = old["spec"].clone();
     }
     protect(api, kind, new);
     if is_pod(kind) && new["status"]["qosClass"].is_null() && old["status"]["qosClass"].is_string()
@@ -243,6 +264,7 @@ pub(crate) fn updating(
     if definitions::is_definition(kind) {
         definitions::writing(api, new, change);
     }
+    devices::check_admin_access(api, kind, Some(old), new, change)?;
     let is_resized = (is_pod(kind) && resources(old) != resources(new))
         || (is_claim(kind) && old["spec"]["resources"] != new["spec"]["resources"]);
     if is_resized && !meta::is_being_deleted(old) {
@@ -254,11 +276,12 @@ pub(crate) fn updating(
     Ok(())
 }
 
-/// The resources that the containers of a pod ask for.
+/// The resources of a pod and of its containers.
 fn resources(pod: &Value) -> Vec<&Value> {
     let lists = ["initContainers", "containers"].map(|list| &pod["spec"][list]);
     let containers = lists.into_iter().filter_map(Value::as_array).flatten();
     containers
+        .chain([&pod["spec"]])
         .map(|container| &container["resources"])
         .collect()
 }
@@ -334,10 +357,9 @@ pub(crate) fn counts_same(kind: &Kind, old: &Value, new: &Value) -> bool {
         || old["metadata"]["annotations"] == new["metadata"]["annotations"]
 }
 
-/// Whether the objects that it owns stay when it is deleted, and the client does not say what becomes of them. Only jobs
-/// still follow this old rule.
+/// Whether a delete without a propagation policy orphans the dependents.
 pub(crate) fn orphans_by_default(kind: &Kind) -> bool {
-    is(kind, "batch", "Job")
+    is_job(kind) || is(kind, "", "ReplicationController")
 }
 
 /// Fails if an object may not be deleted at all.

@@ -1,7 +1,7 @@
 //! What admission adds to pods: service account and token, priority, and tolerations for unhealthy nodes. If no scheduler
 //! runs, a new pod also gets an event that says so.
 
-use machinery::access::nodes::MIRROR;
+use machinery::access::nodes::{MIRROR, named_by};
 use machinery::defaults;
 use machinery::json::{Value, json};
 use machinery::status::Status;
@@ -44,11 +44,50 @@ pub(super) fn creating(
     Ok(())
 }
 
+/// Discards all changes of the spec that do not belong to the subresource.
+pub(super) fn restrict_to_subresource(old: &Value, new: &mut Value, subresource: &str) {
+    if !matches!(subresource, "ephemeralcontainers" | "resize") {
+        return;
+    }
+    let sent = std::mem::replace(&mut new["spec"], old["spec"].clone());
+    let spec = &mut new["spec"];
+    if subresource == "ephemeralcontainers" {
+        return copy_field(&sent, spec, "ephemeralContainers");
+    }
+    copy_field(&sent, spec, "resources");
+    for list in ["containers", "initContainers"] {
+        fn names(containers: &Value) -> impl Iterator<Item = &Value> {
+            let containers = containers.as_array().into_iter().flatten();
+            containers.map(|container| &container["name"])
+        }
+        if !names(&sent[list]).eq(names(&old["spec"][list])) {
+            // Validation refuses the list.
+            copy_field(&sent, spec, list);
+            continue;
+        }
+        let containers = spec.get_mut(list).and_then(Value::as_array_mut);
+        for (index, container) in containers.into_iter().flatten().enumerate() {
+            copy_field(&sent[list][index], container, "resources");
+            copy_field(&sent[list][index], container, "resizePolicy");
+        }
+    }
+}
+
+fn copy_field(from: &Value, to: &mut Value, name: &str) {
+    if let Some(to) = to.as_object_mut() {
+        match from.get(name) {
+            Some(value) => to.insert(name, value.clone()),
+            None => to.remove(name),
+        };
+    }
+}
+
 /// The priority class of a pod: the one that it names, or else the default, if there is one.
 fn class(api: &Api, pod: &str, name: Option<&str>) -> Result<Option<Value>, Status> {
     let classes = api.kind("scheduling.k8s.io", "v1", "priorityclasses");
     let Some(name) = name.filter(|name| !name.is_empty()) else {
-        let mut all = objects(api, &api.registry.reader().view(), classes, "")?;
+        let all = objects(api, &api.registry.reader().view(), classes, "")?;
+        let mut all: Vec<Value> = all.collect::<Result<_, _>>()?;
         all.retain(|class| class["globalDefault"] == true);
         // Only a race can make several. As in upstream, the lowest counts then.
         return Ok(all.into_iter().min_by_key(|class| class["value"].as_i64()));
@@ -136,7 +175,8 @@ fn give_account(
     change: &mut Change,
 ) -> Result<(), Status> {
     if pod["metadata"]["annotations"][MIRROR].is_string() {
-        return Ok(());
+        let about = meta::about(api.kind("", "v1", "pods"), name);
+        return check_mirror(pod).map_err(|why| Status::forbidden(about, why));
     }
     let spec = &mut pod["spec"];
     let account = spec["serviceAccountName"].as_str();
@@ -173,6 +213,23 @@ fn give_account(
         mount_token(spec);
     }
     Ok(())
+}
+
+/// A mirror pod skips the ServiceAccount plugin, so it may not refer to any credentials.
+fn check_mirror(pod: &Value) -> Result<(), &'static str> {
+    let volumes = pod["spec"]["volumes"].as_array().into_iter().flatten();
+    let mut sources = volumes
+        .filter_map(|volume| volume["projected"]["sources"].as_array())
+        .flatten();
+    if pod["spec"]["serviceAccountName"].is_string() {
+        Err("a mirror pod may not reference service accounts")
+    } else if !named_by(pod, "secrets").is_empty() {
+        Err("a mirror pod may not reference secrets")
+    } else if sources.any(|source| source["serviceAccountToken"].is_object()) {
+        Err("a mirror pod may not use ServiceAccountToken volume projections")
+    } else {
+        Ok(())
+    }
 }
 
 fn mount_token(spec: &mut Value) {

@@ -21,7 +21,7 @@ fn ranges(api: &Api, namespace: &str) -> Result<Vec<Value>, Status> {
         return Ok(Vec::new());
     }
     let view = api.registry.reader().view();
-    objects(api, &view, api.kind("", "v1", "limitranges"), namespace)
+    objects(api, &view, api.kind("", "v1", "limitranges"), namespace)?.collect()
 }
 
 /// Gives a pod the limits that it does not set itself.
@@ -57,7 +57,8 @@ pub(super) fn charge(
     }
     let namespace = meta::text(object, "namespace");
     let quotas = api.kind("", "v1", "resourcequotas");
-    for mut held in objects(api, &api.registry.reader().view(), quotas, namespace)? {
+    for held in objects(api, &api.registry.reader().view(), quotas, namespace)? {
+        let mut held = held?;
         if !quota::counts(&held, kind) {
             continue;
         }
@@ -86,18 +87,26 @@ pub(super) fn charge(
 pub(crate) fn recounted(api: &Api, namespace: &str, held: &Value) -> Result<Value, Status> {
     let view = api.registry.reader().view();
     let mut seen = BTreeSet::new();
-    let mut found = Vec::new();
     let catalogue = api.live.now();
-    for kind in catalogue.kinds.all() {
-        // A kind that is served in two versions is stored only once.
-        if kind.namespaced && quota::counts(held, kind) && seen.insert(kind.key(namespace, "")) {
-            for object in objects(api, &view, &in_place(kind), namespace)? {
-                found.push((&**kind, object));
-            }
-        }
+    // A kind that is served in two versions is stored only once.
+    let kinds = catalogue.kinds.all().iter();
+    let kinds = kinds.filter(|kind| {
+        kind.namespaced && quota::counts(held, kind) && seen.insert(kind.key(namespace, ""))
+    });
+    let kinds: Vec<_> = kinds.map(in_place).collect();
+    let mut found = Vec::new();
+    for kind in &kinds {
+        found.push(objects(api, &view, kind, namespace)?.map(move |object| (&**kind, object)));
     }
-    let each = found.iter().map(|(kind, object)| (*kind, object));
-    let mut status = quota::recount(held, each);
+    let mut failure = None;
+    let decoded = found.into_iter().flatten().map_while(|(kind, object)| {
+        let object = object.map_err(|error| failure = Some(error)).ok()?;
+        Some((kind, object))
+    });
+    let mut status = quota::recount(held, decoded);
+    if let Some(error) = failure {
+        return Err(error);
+    }
     // Leave out empty maps, as objects are written without them.
     if let Some(fields) = status.as_object_mut() {
         fields.retain(|_, amounts| amounts.as_object().is_some_and(|map| !map.is_empty()));

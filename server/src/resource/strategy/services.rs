@@ -152,6 +152,7 @@ pub(crate) fn deleting(service: &Value, change: &mut Change) {
 /// Keeps the address and the ports of a service if an update does not name them.
 pub(crate) fn merging(old: &Value, new: &mut Value) {
     merge_health_port(old, new);
+    drop_type_dependent_fields(old, new);
     if !wants_address(new) || !wants_address(old) {
         return;
     }
@@ -177,6 +178,46 @@ pub(crate) fn merging(old: &Value, new: &mut Value) {
         {
             port.insert("nodePort", same["nodePort"].clone());
         }
+    }
+}
+
+/// Drops the fields that only the former type of a service allowed, unless the update changes them.
+fn drop_type_dependent_fields(old: &Value, new: &mut Value) {
+    let is_balancer = |service: &Value| kind_of(service) == "LoadBalancer";
+    let has_node_ports = |service: &Value| is_balancer(service) || kind_of(service) == "NodePort";
+    let is_external = |service: &Value| {
+        has_node_ports(service)
+            || kind_of(service) == "ClusterIP" && service["spec"]["externalIPs"].is_array()
+    };
+    let mut obsolete = Vec::new();
+    if wants_address(old) && !wants_address(new) {
+        obsolete.extend([
+            "clusterIP",
+            "clusterIPs",
+            "ipFamilies",
+            "ipFamilyPolicy",
+            "internalTrafficPolicy",
+        ]);
+    }
+    if is_balancer(old) && !is_balancer(new) {
+        obsolete.extend(["allocateLoadBalancerNodePorts", "loadBalancerClass"]);
+        new["status"]["loadBalancer"] = json!({});
+    }
+    if is_external(old) && !is_external(new) {
+        obsolete.push("externalTrafficPolicy");
+    }
+    if has_node_ports(old)
+        && !has_node_ports(new)
+        && Given::of(new).ports.is_subset(&Given::of(old).ports)
+    {
+        for port in meta::items_mut(&mut new["spec"], "ports") {
+            port.remove("nodePort");
+        }
+    }
+    if let Some(spec) = new["spec"].as_object_mut() {
+        spec.retain(|name, value| {
+            !obsolete.contains(&name.as_str()) || *value != old["spec"][name.as_str()]
+        });
     }
 }
 

@@ -8,9 +8,9 @@ use machinery::schema::Schemas;
 use machinery::status::{About, Fault, FieldError, Status};
 
 use super::{Edit, Outcome};
-use crate::resource::objects::{Change, stored};
+use crate::resource::objects::Change;
 use crate::resource::read::pick::Wanted;
-use crate::resource::reply::{List, Reply, Wish};
+use crate::resource::reply::{List, Reply};
 use crate::resource::request::path::Query;
 use crate::resource::request::{Request, mismatch, negotiate, options};
 use crate::resource::{Api, meta, strategy};
@@ -102,7 +102,7 @@ impl Deletion {
     }
 
     fn warning(&self, kind: &Kind) -> Option<String> {
-        let is_silent = self.policy.is_none() && strategy::orphans_by_default(kind);
+        let is_silent = self.policy.is_none() && strategy::is_job(kind);
         is_silent.then(|| PRESERVED.to_owned())
     }
 }
@@ -135,21 +135,21 @@ impl Api {
         let selection = request.selection()?;
         self.confirm(&request.pass).await?;
         let view = self.registry.reader().view();
+        let prefix = kind.key(&request.target.namespace, "");
         let wanted = Wanted {
             kind,
             namespace: &request.target.namespace,
             selection: &selection,
-            from: &kind.key(&request.target.namespace, ""),
+            from: &prefix,
             revision: view.revision,
             limit: 0,
         };
         let (records, _) = self.pick(&view, &wanted).await?;
-        let (mut deleted, mut one) = (Vec::new(), request.clone());
-        for record in records {
-            let object = stored::parse(record.value(), record.mod_revision(), kind)?;
-            meta::text(&object, "name").clone_into(&mut one.target.name);
+        let mut one = request.clone();
+        for record in &records {
+            one.target.name = String::from_utf8_lossy(&record.key()[prefix.len()..]).into_owned();
             match self.write(&one, Edit::Delete(deletion)).await {
-                Ok(done) => deleted.push(done.object.whole()),
+                Ok(_) => {}
                 // Somebody else has deleted it.
                 Err(gone) if gone.reason == machinery::status::Reason::NotFound => {}
                 Err(error) => return Err(error),
@@ -161,7 +161,8 @@ impl Api {
             token: None,
             remaining: None,
         };
-        let mut reply = list.of_values(&deleted, &Wish::default())?;
+        // As in kube-apiserver, the response has the objects as they were listed.
+        let mut reply = list.reply(records, &request.wish).await?;
         reply.warnings.extend(deletion.warning(kind));
         Ok(reply)
     }
@@ -254,7 +255,10 @@ fn marked(kind: &Kind, object: &Value, deletion: &Deletion, now: i64) -> Option<
         .get("deletionGracePeriodSeconds")
         .and_then(Value::as_i64);
     if !was_marked || left.is_some_and(|left| grace < left) {
-        metadata.insert("deletionTimestamp", meta::timestamp(now + grace).into());
+        metadata.insert(
+            "deletionTimestamp",
+            meta::timestamp(now.saturating_add(grace)).into(),
+        );
         metadata.insert("deletionGracePeriodSeconds", json!(grace));
         if kind.counts_generations
             && !was_marked

@@ -53,7 +53,8 @@ impl Edit<'_> {
                     own.map_or_else(|| request.object(warnings), |own| Ok(own.clone()))?;
                 check_place(kind, namespace, &mut object)?;
                 // Upstream's storage checks this, and a dry run does not reach it.
-                if !request.is_dry_run() && !meta::text(&object, "resourceVersion").is_empty() {
+                let version = meta::text(&object, "resourceVersion").parse::<u64>();
+                if !request.is_dry_run() && version.is_ok_and(|version| version != 0) {
                     return Err(Status::bad_request(
                         "resourceVersion should not be set on objects to be created",
                     ));

@@ -19,6 +19,7 @@ use machinery::json::Value;
 use machinery::kind::Kind;
 use machinery::status::Status;
 use machinery::{custom, owned};
+use tokio::sync::OwnedSemaphorePermit;
 
 pub(crate) use self::delete::Deletion;
 pub(crate) use self::edit::Edit;
@@ -179,6 +180,7 @@ impl Api {
         for again in 0..AGAIN {
             // The keeper hears of every change, and looks again then.
             let is_certain = again > 0 || matches!(edit, Edit::Tend(_));
+            let _memory = self.reserve_memory(request, edit).await?;
             let mut unchanged = None;
             let mut warnings = Vec::new();
             let sent = edit.sent(request, &mut warnings)?;
@@ -202,6 +204,29 @@ impl Api {
             }
         }
         Err(meta::too_busy(&request.kind, &request.target.name))
+    }
+
+    /// Waits until the stored object may be decoded.
+    async fn reserve_memory(
+        &self,
+        request: &Request,
+        edit: Edit<'_>,
+    ) -> Result<Option<OwnedSemaphorePermit>, Status> {
+        if matches!(edit, Edit::Create(_)) {
+            return Ok(None);
+        }
+        let bytes = self
+            .registry
+            .reader()
+            .view()
+            .index
+            .stored_len(request.key().as_bytes());
+        let webhook = self.registry.webhooks.of_kind(&request.kind);
+        let budget = webhook
+            .as_ref()
+            .map_or(&self.decode_budget, |webhook| &webhook.decode_budget);
+        let peak = &self.registry.node.metrics().api_decoded_peak_bytes;
+        budget.acquire(bytes, peak).await
     }
 
     async fn plan(
@@ -235,7 +260,7 @@ impl Api {
         };
         let (old, mut new);
         if let Edit::Delete(deletion) = edit {
-            old = stored.to_delete(kind)?;
+            old = stored.apart(kind)?;
             self.check_write(request, Some(&old.value), None, &mut change)
                 .await?;
             let Some(value) = self.after_delete(request, &old.value, deletion, &mut change)? else {

@@ -29,7 +29,7 @@ pub(super) fn settle(
         defaults::fill(kind, new);
     }
     defaults::prepare_update(kind, new, old);
-    if subresource != "status" {
+    if !matches!(subresource, "status" | "binding") {
         count(kind, old, new);
     }
     let mut errors = validate::updated(kind, new, old, subresource);

@@ -3,14 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use store::StoreError;
 use store::auth::{Asked, Caller as Known, Denial};
+use store::{Reader, StoreError};
 
 use super::super::catch_up::Scanned;
 use super::super::hub::{Command, Create, Request};
 use super::super::outbox::{NoticeKind, Outbox, Refused};
 use super::super::watcher::{State, StreamState, Watcher};
 use super::{Core, Shard};
+use crate::api_marker::WatchRule;
 use crate::login::Caller;
 use crate::shard::Mailbox;
 
@@ -111,7 +112,7 @@ impl Core {
             Some(Refused::Revision)
         } else if let Err(denial) = self.judge(&create, now) {
             Some(Refused::Denied(denial))
-        } else if create.is_hidden {
+        } else if !meets(create.rule, &create.caller, &self.shared.reader) {
             Some(Refused::Hidden)
         } else if create.range.is_none() {
             Some(Refused::EmptyRange)
@@ -163,6 +164,7 @@ impl Core {
             watch_id,
             interest: Arc::new(interest),
             caller: create.caller,
+            rule: create.rule,
             state,
             not_before: create.start_revision,
             wants_progress: create.progress_notify,
@@ -194,7 +196,8 @@ impl Core {
     /// token with which it was made.
     pub(in crate::watch) fn rights_changed(&mut self) {
         let reader = &self.shared.reader;
-        let auth = &reader.view().auth;
+        let view = reader.view();
+        let auth = &view.auth;
         let mut ended = Vec::new();
         for watcher in self.watchers.values() {
             let known = match &watcher.caller {
@@ -207,6 +210,8 @@ impl Core {
             let (key, end) = watcher.interest.range.bounds();
             if let Err(denial) = auth.permits(known, Asked::Read(key, &end), reader.leases()) {
                 ended.push((watcher.stream, watcher.watch_id, denial));
+            } else if !meets(watcher.rule, &watcher.caller, reader) {
+                ended.push((watcher.stream, watcher.watch_id, Denial::Forbidden));
             }
         }
         // The order in the map is random.
@@ -285,4 +290,24 @@ impl Core {
             }
         }
     }
+}
+
+/// Whether a client meets a rule of the guard, by its user's current roles.
+fn meets(rule: WatchRule, caller: &Caller, reader: &Reader) -> bool {
+    let view = reader.view();
+    if !rule.enforcement.applies(&view) {
+        return true;
+    }
+    let user = Known::Client {
+        user: caller.name(),
+        revision: view.auth.revision(),
+    };
+    let asked = if rule.needs_root {
+        Asked::Root
+    } else {
+        Asked::Login
+    };
+    view.auth.is_enabled()
+        && !caller.name().is_empty()
+        && view.auth.permits(user, asked, reader.leases()).is_ok()
 }

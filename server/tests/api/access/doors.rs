@@ -13,7 +13,7 @@ use crate::wire::{get, post};
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 
 /// What etcdctl prints, errors included.
-fn ctl(flags: &[String], words: &str) -> String {
+pub(super) fn ctl(flags: &[String], words: &str) -> String {
     let output = Command::new(etcdctl())
         .args(flags)
         .args(words.split(' '))
@@ -49,7 +49,7 @@ fn on_etcds_port_only_a_certificate_or_a_user_reads_objects() {
     ] {
         let said = ctl(&stranger, words);
         assert!(
-            said.contains("which hold every Secret") && !said.contains("sesame"),
+            said.contains("with every Secret") && !said.contains("sesame"),
             "{words}: {said}"
         );
     }
@@ -81,7 +81,7 @@ fn on_etcds_port_only_a_certificate_or_a_user_reads_objects() {
             &body.to_string(),
         );
         assert!(
-            answer.body.contains("which hold every Secret"),
+            answer.body.contains("with every Secret"),
             "{path}: {}",
             answer.body
         );
@@ -114,7 +114,7 @@ fn on_etcds_port_only_a_certificate_or_a_user_reads_objects() {
         .iter()
         .map(|flag| flag.replace("/admin.", "/tenant."))
         .collect();
-    assert!(ctl(&tenant, read).contains("which hold every Secret"));
+    assert!(ctl(&tenant, read).contains("with every Secret"));
 
     for words in ["user add root:a", "user add ann:b", "auth enable"] {
         assert!(!ctl(&admin, words).contains("Error"), "{words}");

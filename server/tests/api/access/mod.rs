@@ -6,6 +6,7 @@ mod doors;
 mod fairness;
 mod others;
 mod revoked;
+mod store;
 mod users;
 
 use std::path::Path;

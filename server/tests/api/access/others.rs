@@ -55,6 +55,7 @@ fn the_token_of_another_issuer_names_the_user_that_the_rules_make_of_it() {
     for (claim, value) in [
         ("aud", json!("other")),
         ("exp", json!(1)),
+        ("nbf", json!((now() + 1_000).to_string())),
         ("sub", json!("banned")),
         ("iss", json!("https://a.example")),
     ] {

@@ -4,6 +4,7 @@
 //! and `make test` repeats those without it.
 
 mod installed;
+mod restrictions;
 mod rights;
 pub(crate) mod upstream;
 mod writes;
@@ -31,6 +32,9 @@ struct Step {
     path: String,
     body: Value,
     answer: Value,
+    /// If set, only the status code and the values at these JSON pointers are compared.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    fields: Option<Vec<String>>,
 }
 
 /// Steps that build on each other.
@@ -128,7 +132,11 @@ fn essence(step: &Step, answer: &Answer, mut body: Value) -> Value {
             .iter()
             .any(|group| step.path.contains(group));
     let mut essence = json!({ "code": answer.status });
-    if answer.status == 422 {
+    if let Some(fields) = &step.fields {
+        for pointer in fields {
+            essence[pointer] = body.pointer(pointer).cloned().unwrap_or_default();
+        }
+    } else if answer.status == 422 {
         // Other tests are about the rules of kinds that ship with the binary.
         let causes = body["details"]["causes"]
             .as_array()

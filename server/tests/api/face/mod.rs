@@ -210,6 +210,7 @@ fn the_page_shows_all_members_and_marks_those_that_do_not_answer() {
                     &peers[place],
                     "--initial-cluster",
                     &initial,
+                    "--insecure-peers",
                     "--listen-api-urls",
                     &url,
                 ],

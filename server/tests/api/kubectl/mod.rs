@@ -51,7 +51,7 @@ static MACHINE: Mutex<()> = Mutex::new(());
 fn launch(folder: &Path, flags: &[&str]) -> (Node, Target) {
     let api = format!("127.0.0.1:{}", free_port());
     let url = format!("http://{api},https://127.0.0.1:{}", free_port());
-    let mut all = vec!["--listen-api-urls", &url];
+    let mut all = vec!["--listen-api-urls", &url, "--insecure-peers"];
     all.extend(flags);
     let node = Node::launch(&[], folder, &all);
     let etcd = node.endpoint.clone();

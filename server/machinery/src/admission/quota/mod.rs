@@ -1,5 +1,6 @@
 //! Quotas: what each object counts for, which quotas it counts in, and whether there is room for it.
 
+use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use crate::amounts::{self, Amounts, View};
@@ -563,7 +564,10 @@ fn missing_of_pod(names: &BTreeSet<&str>, pod: &Value) -> Option<String> {
 
 /// The status of a quota, made from all objects of its namespace: `hard` and `used`. Names that nothing can count for
 /// are not in `used`.
-pub fn recount<'a>(quota: &Value, objects: impl Iterator<Item = (&'a Kind, &'a Value)>) -> Value {
+pub fn recount<'a>(
+    quota: &Value,
+    objects: impl Iterator<Item = (&'a Kind, impl Borrow<Value>)>,
+) -> Value {
     let hard = amounts::read(&quota["spec"]["hard"]);
     let known = [
         Counting::Pods,
@@ -579,6 +583,7 @@ pub fn recount<'a>(quota: &Value, objects: impl Iterator<Item = (&'a Kind, &'a V
     let names = hard.keys().filter(|name| is_known(name));
     let mut used: Amounts = names.map(|name| (name.clone(), Quantity::ZERO)).collect();
     for (kind, object) in objects {
+        let object = object.borrow();
         if matches(quota, kind, object) {
             let mut usage = usage(kind, object);
             usage.retain(|name, _| used.contains_key(name));

@@ -139,6 +139,19 @@ pub(crate) fn check_account(new: &Place<'_>, old: Option<&Place<'_>>, report: &m
     }
 }
 
+/// Pod Security admission is not implemented, so its labels protect nothing.
+pub(crate) fn check_pod_security(labels: &Place<'_>, report: &mut Report) {
+    for mode in ["enforce", "audit", "warn"] {
+        let label = labels.key(&format!("pod-security.kubernetes.io/{mode}"));
+        if label.is_there() && label.text() != "privileged" {
+            report.warn(format!(
+                "{}: has no effect: Holdfast does not implement Pod Security admission, and accepts privileged pods in this namespace",
+                label.path
+            ));
+        }
+    }
+}
+
 /// Requests that are limited to more than limits are.
 pub(crate) fn check_quota(hard: &Place<'_>, report: &mut Report) {
     let amount = |name: &str| Quantity::of(hard.key(name).value).ok();

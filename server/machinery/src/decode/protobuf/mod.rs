@@ -366,6 +366,12 @@ fn time(bytes: &[u8], precision: Precision) -> Result<Value, String> {
         .ok()
         .filter(|_| precision == Precision::Microseconds);
     let time = Time::new(seconds.cast_signed(), nanoseconds.unwrap_or_default());
+    if !time.is_in_range() {
+        return Err(format!(
+            "the time {} is not in the years 0 to 9999",
+            time.seconds
+        ));
+    }
     Ok(time.write(precision).into())
 }
 

@@ -13,6 +13,27 @@ use super::*;
 /// The time of all tests: 2026-01-10T12:00:00Z.
 const NOW: i64 = 1_768_046_400;
 
+fn table(
+    kind: &Kind,
+    objects: &[Value],
+    include: Include,
+    has_columns: bool,
+    metadata: Value,
+    now: i64,
+) -> Value {
+    let list = if ListRows::needs_list(kind) {
+        objects
+    } else {
+        &[]
+    };
+    let rows = ListRows::new(kind, list, include, now);
+    rows.table(
+        objects.iter().map(|object| rows.row(object)).collect(),
+        has_columns,
+        metadata,
+    )
+}
+
 fn kind(group: &str, name: &str) -> Kind {
     serde_saphyr::from_str(&format!(
         "{{group: {group:?}, kind: {name}, plural: {}s}}",
@@ -147,26 +168,4 @@ fn rows_include_the_object_only_on_request() {
     };
     assert_eq!(row(Include::Object)["object"], objects[0]);
     assert_eq!(row(Include::None), json!({"cells": ["a", 1, "<unknown>"]}));
-}
-
-#[test]
-fn a_list_can_be_reduced_to_metadata() {
-    let objects = [json!({"kind": "Pod", "metadata": {"name": "a"}, "spec": {}})];
-    assert_eq!(
-        partial_list(&objects, json!({"resourceVersion": "7"})),
-        json!({
-            "kind": "PartialObjectMetadataList", "apiVersion": "meta.k8s.io/v1",
-            "metadata": {"resourceVersion": "7"},
-            "items": [{
-                "kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1",
-                "metadata": {"name": "a"},
-            }],
-        })
-    );
-}
-
-#[test]
-fn kinds_without_a_layout_have_name_and_age() {
-    assert_eq!(names("example.com", "Widget"), ["Name", "Age"]);
-    assert_eq!(cells("example.com", "Widget", "{}"), json!(["web", "5m"]));
 }

@@ -12,12 +12,10 @@ use parking_lot::Mutex;
 
 use super::bootstrap::entry;
 use super::{Digest, Known, LEEWAY, Proof, Settings, audiences, digest_of, in_time, read};
+use crate::api_marker::SIGNING_KEY;
 use crate::jwt::{PrivateKey, PublicKey, Token};
 use crate::resource::access::related::rest_on;
 use crate::resource::{Api, error, meta};
-
-/// Where the cluster keeps its own key. It is no object, so no role can give it away.
-pub(crate) const KEY: &str = "/registry/holdfast/signing-key";
 
 /// The issuer of old tokens, which lie in Secrets and never expire.
 const LEGACY: &str = "kubernetes/serviceaccount";
@@ -100,7 +98,7 @@ impl Api {
         if self.access.settings.signing_key.is_some() {
             return Ok(known);
         }
-        let stored = self.registry.look(KEY)?;
+        let stored = self.registry.look(SIGNING_KEY)?;
         let revision = stored.as_ref().map(|stored| stored.revision);
         if revision == known.revision {
             return Ok(known);
@@ -133,7 +131,7 @@ impl Api {
         };
         if let Some(revision) = keys.revision {
             known.proof.as_it_is(&Source {
-                key: KEY.into(),
+                key: SIGNING_KEY.into(),
                 revision,
             });
         }

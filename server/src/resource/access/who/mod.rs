@@ -329,6 +329,9 @@ fn audiences(claim: &Value) -> Vec<String> {
 )]
 fn in_time(claims: &Value, now: i64) -> Result<Proof, &'static str> {
     let time = |name: &str| claims[name].as_f64().map(|time| time as i64);
+    if !claims["nbf"].is_null() && time("nbf").is_none() {
+        return Err("has an nbf that is not a number");
+    }
     if time("nbf").is_some_and(|begins| begins > now + LEEWAY) {
         return Err("is not valid yet");
     }

@@ -1,0 +1,21 @@
+# Objects of kinds that have subresources and appear in no other manifest, with their collections.
+- - /apis/resource.k8s.io/v1/namespaces/one/resourceclaims
+  - {metadata: {name: one}, spec: {devices: {requests: [{name: r, exactly: {deviceClassName: c}}]}}}
+- - /apis/storage.k8s.io/v1/volumeattachments
+  - {metadata: {name: one}, spec: {attacher: example.com, nodeName: node, source: {persistentVolumeName: v}}}
+- - /apis/networking.k8s.io/v1/servicecidrs
+  - {metadata: {name: one}, spec: {cidrs: [10.200.0.0/24]}}
+- - /apis/apiregistration.k8s.io/v1/apiservices
+  - {metadata: {name: v1.example.com}, spec: {group: example.com, version: v1, groupPriorityMinimum: 1, versionPriority: 1}}
+- - /apis/certificates.k8s.io/v1/namespaces/one/podcertificaterequests
+  - {metadata: {name: one}, spec: {signerName: example.com/a, podName: p, podUID: u, serviceAccountName: a, serviceAccountUID: u, nodeName: node, nodeUID: u, stubPKCS10Request: YQ==}}
+- - /apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies
+  - {metadata: {name: one}, spec: {validations: [{expression: "true"}], matchConstraints: {resourceRules: [{apiGroups: [example.com], apiVersions: [v1], operations: [CREATE], resources: [things]}]}}}
+- - /apis/flowcontrol.apiserver.k8s.io/v1/flowschemas
+  - {metadata: {name: one}, spec: {priorityLevelConfiguration: {name: one}}}
+- - /apis/flowcontrol.apiserver.k8s.io/v1/prioritylevelconfigurations
+  - {metadata: {name: one}, spec: {type: Limited, limited: {limitResponse: {type: Reject}}}}
+- - /apis/resource.k8s.io/v1/devicetaintrules
+  - {metadata: {name: one}, spec: {taint: {key: example.com/a, effect: NoSchedule}}}
+- - /apis/storagemigration.k8s.io/v1/storageversionmigrations
+  - {metadata: {name: one}, spec: {resource: {group: example.com, resource: things}}}
