@@ -7,7 +7,7 @@
 #   make bench          side by side with etcd; also bench-api, bench-tls, bench-rights, bench-kubernetes, bench-control-plane,
 #                       bench-objects, bench-access, bench-harness, failover, catchup, fanout, scale
 #   make compare-api    the same requests to the resource API and to the real kube-apiserver
-#   make jepsen         clusters under faults; also faults, mutants, explore (an hour with new seeds)
+#   make jepsen         clusters under faults; also faults, mutants, etcd-e2e, explore (an hour with new seeds)
 #   make audit          known faults of what we depend on; also setup, build, lint, doc
 
 CACHE ?= $(or $(HOLDFAST_CACHE),$(HOME)/.cache/holdfast)
@@ -252,9 +252,8 @@ test: packages
 	$(MAKE) --no-print-directory formatted setup protoc && $(BUILD_TESTS); built=$$?; wait $$! && exit $$built
 	@$(MAKE) --no-print-directory no-warnings
 	@rm -rf $(LOGS) && mkdir -p $(LOGS)
-	@$(MAKE) --no-print-directory --jobs=4 --keep-going calm computing-in-background simulating-in-background || \
+	@$(MAKE) --no-print-directory --jobs=4 --keep-going waiting-in-view breaking-in-background computing-in-background simulating-in-background || \
 	{ echo "The tests that failed, once more. Whole logs: $(LOGS)"; sed -n '/^failures:$$/,/^test result/p' $(LOGS)/*; exit 1; }
-	@$(MAKE) --no-print-directory alone
 
 %-in-view:
 	@bash -o pipefail -c '$(MAKE) --no-print-directory $* 2>&1 | tee $(LOGS)/$*.log'
@@ -276,15 +275,11 @@ simulating:
 	chrt --idle 0 $(TESTS) --test simulation
 	chrt --idle 0 $(MAKE) --no-print-directory mutants
 
-# No election may happen in these tests. So they begin when only the rows of low priority are left.
-calm: waiting-in-view breaking-in-background
-	@sync
+# Tests that assert on elapsed time. They need a quiet machine, so they are not part of `make test`.
+test-timing: tests-built
 	$(TESTS) --test cluster -- --ignored --test-threads=1 leadership::a_slow leadership::full_load
-
-# Tests that measure times: they need the machine for themselves.
-alone:
 	$(TESTS) --test etcd -- --ignored --test-threads=1 tls::handshakes
-	$(TESTS) --test api -- --ignored busy::a_transaction_with_many_levels
+	$(TESTS) --test api -- --ignored --test-threads=1 busy:: crowds:: reads::a_list_of_a_nodes_pods
 
 # Faults that are built in on purpose: a test must catch each of them. See store/src/mutant.rs.
 mutants: setup protoc
@@ -301,7 +296,7 @@ faults: setup protoc network
 
 # Tests and real faults with new seeds until the time is over. In the end it shows how to repeat each case that failed.
 explore: MINUTES = 60
-explore: setup protoc network etcd kubectl kubernetes browser operators
+explore: setup protoc network etcd kubectl kubernetes browser operators robustness-checker
 	@jepsen/explore.sh $(MINUTES)
 
 # Asks the real kube-apiserver and its CEL the same as Holdfast. With RECORD=1 it keeps their answers, which `make test` repeats.
@@ -392,10 +387,25 @@ package: packages
 MINUTES ?= 3
 BINARY ?= target/release/holdfast
 jepsen: NODES ?= 3
-jepsen: setup network
+jepsen: setup network robustness-checker
 	cargo build --release --locked -p holdfast-server
 	cargo build --locked -p holdfast-jepsen --bin jepsen
 	$(SUDO) target/debug/jepsen suite --binary $(BINARY) --nodes $(NODES) --minutes $(MINUTES)
+	$(SUDO) target/debug/jepsen robustness --checker $(ROBUSTNESS) --binary $(BINARY) --nodes $(NODES) --minutes $(MINUTES)
+
+# The traffic and the checkers of etcd's robustness suite, from the Go module proxy.
+ROBUSTNESS := $(TOOLS)/bin/robustness
+robustness-checker: $(ROBUSTNESS)
+$(ROBUSTNESS): $(wildcard jepsen/robustness/*)
+	@$(HAVE_GO); \
+	echo "building the checkers of etcd's robustness suite (Go, one to three minutes)"; \
+	mkdir -p "$(TOOLS)/bin" && cd jepsen/robustness && \
+	CGO_ENABLED=0 go build -mod=readonly -trimpath -ldflags "-s -w" -o "$@.part" . && mv "$@.part" "$@"
+
+# etcd's own end-to-end tests, with Holdfast in the place of etcd: ten minutes. Only some: make etcd-e2e RUN=TestMemberAdd
+etcd-e2e: setup protoc etcd
+	$(BUILD_TESTS)
+	@$(HAVE_GO); jepsen/etcd-e2e.sh target/debug/holdfast "$(RUN)"
 
 # Tools that make networks between processes, for clusters under faults.
 network:

@@ -7,7 +7,7 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::str::FromStr;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, bail, ensure};
 
@@ -15,6 +15,7 @@ use super::conditions::Conditions;
 use super::fault::{self, Site};
 use super::history::read_json;
 use super::report::write_index;
+use super::robustness;
 use super::run::{self, CONDITIONS, clear_line};
 use super::suite;
 use super::workload;
@@ -22,6 +23,7 @@ use super::workload;
 const USAGE: &str = "\
 usage: jepsen run    [--workload W] [--faults A,B,..|all|none] [--seconds N] [options]    one run
        jepsen suite  [--minutes M] [--faults A,B,..] [options]       every workload and fault
+       jepsen robustness [--minutes M] [--faults A,B,..] [options]   traffic and checkers of etcd's robustness suite
        jepsen replay RUN [--out DIR]        the same seed and options once more
        jepsen check  RUN_OR_SUITE ..        check stored histories again, write their pages again
        jepsen report RUN_OR_SUITE .. [--out FILE]   one index over all, two systems side by side
@@ -29,6 +31,7 @@ usage: jepsen run    [--workload W] [--faults A,B,..|all|none] [--seconds N] [op
 
 options:
   --binary PATH        a server that takes etcd's flags (target/release/holdfast)
+  --checker PATH       the program of jepsen/robustness (robustness, from PATH)
   --nodes N            members (3)
   --seconds N          how long clients send requests (30)
   --seed S             the random seed; printed, and stored with the run (the time)
@@ -57,7 +60,8 @@ struct Args {
     places: Vec<PathBuf>,
 }
 
-const OPTIONS: [&str; 19] = [
+const OPTIONS: [&str; 20] = [
+    "checker",
     "binary",
     "nodes",
     "seconds",
@@ -185,6 +189,7 @@ pub fn main(mut words: Vec<String>) -> ExitCode {
     let outcome = Args::parse(words).and_then(|args| match command.as_str() {
         "run" => run_one(&args),
         "suite" => run_suite(&args),
+        "robustness" => run_robustness(&args),
         "replay" => replay(&args),
         "check" => check(&args),
         "report" => report(&args),
@@ -255,6 +260,24 @@ fn run_suite(args: &Args) -> anyhow::Result<bool> {
         minutes,
         least,
         &folder,
+    )
+}
+
+fn run_robustness(args: &Args) -> anyhow::Result<bool> {
+    let conditions = args.conditions()?;
+    let mut minutes = 0;
+    args.set("minutes", &mut minutes)?;
+    println!(
+        "etcd's robustness suite on {}, seed {}",
+        conditions.system(),
+        conditions.seed
+    );
+    robustness::suite(
+        &conditions,
+        args.text("faults").unwrap_or("all"),
+        Duration::from_secs(60 * minutes),
+        Path::new(args.text("checker").unwrap_or("robustness")),
+        &args.folder(&conditions),
     )
 }
 

@@ -76,6 +76,10 @@ impl Conditions {
         })
     }
 
+    pub(crate) fn is_holdfast(&self) -> bool {
+        is_holdfast(&self.binary)
+    }
+
     /// Where faults are to happen.
     pub(crate) fn site(&self) -> Site<'_> {
         Site {

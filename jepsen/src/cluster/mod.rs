@@ -8,7 +8,7 @@
 //! - `workload`, `leases`, `traffic`, `watch`, `connection`: who uses the cluster, and how;
 //! - `fault`: what is broken, and the proof that it was;
 //! - `history`, `model`: what is recorded, and what a store must do;
-//! - `check`: whether it did;
+//! - `check`: whether it did; `robustness`: the same question, put to etcd's robustness suite;
 //! - `report`, `suite`, `command`: pages, many runs, the command line.
 
 mod check;
@@ -26,6 +26,7 @@ mod mount;
 mod network;
 mod node;
 mod report;
+mod robustness;
 mod run;
 mod shell;
 mod suite;

@@ -26,6 +26,10 @@ pub(crate) enum Loss {
     All,
     /// This percentage, at random.
     Percent(u8),
+    /// Those that go to this TCP port.
+    ToPort(u16),
+    /// Those that are longer than this many bytes.
+    LongerThan(usize),
 }
 
 /// Packets in one direction.
@@ -136,13 +140,15 @@ impl Network {
              chain cuts {\n    type filter hook forward priority 0; policy accept;\n",
         );
         for cut in cuts {
-            let chance = match cut.loss {
+            let condition = match cut.loss {
                 Loss::All => String::new(),
                 Loss::Percent(percent) => format!("numgen random mod 100 < {percent} "),
+                Loss::ToPort(port) => format!("tcp dport {port} "),
+                Loss::LongerThan(bytes) => format!("meta length > {bytes} "),
             };
             writeln!(
                 rules,
-                "    iifname \"{}\" oifname \"{}\" {chance}counter drop",
+                "    iifname \"{}\" oifname \"{}\" {condition}counter drop",
                 port(cut.from),
                 port(cut.to)
             )?;

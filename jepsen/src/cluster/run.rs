@@ -106,22 +106,7 @@ async fn record(
 ) -> anyhow::Result<History> {
     let kinds = conditions.site().parse(&conditions.faults.join(","))?;
     let kind: workload::Kind = conditions.workload.parse().map_err(anyhow::Error::msg)?;
-    let binary = std::fs::canonicalize(&conditions.binary)
-        .with_context(|| format!("there is no {}", conditions.binary.display()))?;
-    let shape = Shape {
-        binary,
-        folder: std::fs::canonicalize(folder)?,
-        faults: kinds.clone(),
-        members: conditions.nodes,
-        spares: usize::from(kinds.iter().any(|kind| kind.needs.contains(&Need::Spare))),
-        has_network: conditions.has_network,
-        has_disks: kinds.iter().any(|kind| kind.needs.contains(&Need::Disk)),
-        flags: [kind.flags(), conditions.flags.clone()].concat(),
-        timeout: Duration::from_millis(conditions.timeout_ms),
-    };
-    let (mut cluster, world) = Cluster::new(&shape)?;
-    cluster.restart(&world.members())?;
-    await_service(&world, &mut cluster).await?;
+    let (cluster, world) = start_cluster(conditions, &kinds, kind.flags(), folder).await?;
 
     // Faults have their own random generator, so that their schedule does not depend on the clients.
     let mut rng = SimRng::seed_from_u64(conditions.seed);
@@ -148,6 +133,7 @@ async fn record(
         cluster,
         world: Arc::clone(&world),
         rng: nemesis_rng,
+        has_external_traffic: false,
     };
     let live = line.map(|line| {
         let world = Arc::clone(&world);
@@ -170,6 +156,32 @@ async fn record(
     let lines = nemesis.cluster.alarming_lines();
     history.ending.alarming.extend(lines);
     Ok(history)
+}
+
+/// Starts the members with everything that these faults need, and waits until they serve.
+pub(super) async fn start_cluster(
+    conditions: &Conditions,
+    kinds: &[&'static Kind],
+    flags: Vec<String>,
+    folder: &Path,
+) -> anyhow::Result<(Cluster, Arc<World>)> {
+    let binary = std::fs::canonicalize(&conditions.binary)
+        .with_context(|| format!("there is no {}", conditions.binary.display()))?;
+    let shape = Shape {
+        binary,
+        folder: std::fs::canonicalize(folder)?,
+        faults: kinds.to_vec(),
+        members: conditions.nodes,
+        spares: usize::from(kinds.iter().any(|kind| kind.needs.contains(&Need::Spare))),
+        has_network: conditions.has_network,
+        has_disks: kinds.iter().any(|kind| kind.needs.contains(&Need::Disk)),
+        flags: [flags, conditions.flags.clone()].concat(),
+        timeout: Duration::from_millis(conditions.timeout_ms),
+    };
+    let (mut cluster, world) = Cluster::new(&shape)?;
+    cluster.restart(&world.members())?;
+    await_service(&world, &mut cluster).await?;
+    Ok((cluster, world))
 }
 
 async fn await_service(world: &World, cluster: &mut Cluster) -> anyhow::Result<()> {
@@ -212,7 +224,7 @@ async fn prepare(world: &World, workload: &Workload) -> anyhow::Result<()> {
 }
 
 /// One fault after the other, in rounds of all kinds in random order, until the time is over and each had its turns.
-async fn harass(
+pub(super) async fn harass(
     nemesis: &mut Nemesis,
     kinds: &[&'static Kind],
     conditions: &Conditions,

@@ -51,11 +51,17 @@ pub(crate) async fn client(
 }
 
 /// Sends writes again and again, without waiting for answers, until one is acknowledged. This shows how long a cluster
-/// does not serve: clients that wait for a lost request would hide it.
-pub(crate) async fn probe(world: Arc<World>, nodes: Vec<usize>, patience: Duration) {
+/// does not serve: clients that wait for a lost request would hide it. Values have at least `value_bytes`. Returns
+/// whether a write was acknowledged.
+pub(crate) async fn probe(
+    world: Arc<World>,
+    nodes: Vec<usize>,
+    value_bytes: usize,
+    timeout: Duration,
+) -> bool {
     const INTERVAL: Duration = Duration::from_millis(20);
     const WAITING: usize = 150;
-    let until = Instant::now() + patience;
+    let until = Instant::now() + timeout;
     let mut asked: JoinSet<bool> = JoinSet::new();
     while Instant::now() < until && !world.is_over() {
         for &node in &nodes {
@@ -68,7 +74,7 @@ pub(crate) async fn probe(world: Arc<World>, nodes: Vec<usize>, patience: Durati
                 let mut connection = Connection::new(world.endpoints[node].clone(), world.timeout);
                 let op = Op::Put {
                     key: format!("probe/{node}"),
-                    value: world.unique().to_string(),
+                    value: format!("{:.<value_bytes$}", world.unique()),
                     previous: false,
                     lease: 0,
                 };
@@ -81,11 +87,12 @@ pub(crate) async fn probe(world: Arc<World>, nodes: Vec<usize>, patience: Durati
             if matches!(answer, Ok(true)) {
                 // Requests that are still under way are recorded, too.
                 asked.detach_all();
-                return;
+                return true;
             }
         }
     }
     asked.detach_all();
+    false
 }
 
 /// Sends linearizable reads for `duration`, without waiting for answers: shows what members answer that cannot know the

@@ -4,6 +4,7 @@
 
 mod cluster;
 mod kill_loop;
+mod partitions;
 mod power_cut;
 mod read_only;
 

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::minority;
-use super::register::Search;
 use crate::cluster::conditions::Conditions;
 use crate::cluster::history::{Fault, History, Operation, Outcome};
 use crate::cluster::watch::Said;
@@ -36,10 +35,6 @@ pub struct Measures {
     pub revisions: i64,
     /// What watchers got.
     pub watch: Watch,
-    /// Registers for which an order was searched.
-    pub registers: u64,
-    /// Operations on these registers.
-    pub searched: u64,
     /// Median latency of answered operations, in milliseconds.
     pub p50_ms: f64,
     /// 99 % of the answered operations were not slower, in milliseconds.
@@ -97,11 +92,9 @@ pub struct Minority {
     pub silent: u64,
 }
 
-pub(super) fn measure(conditions: &Conditions, history: &History, search: &Search) -> Measures {
+pub(super) fn measure(conditions: &Conditions, history: &History) -> Measures {
     let mut measures = Measures {
         revisions: history.ending.revisions.first().copied().unwrap_or(0),
-        registers: search.registers,
-        searched: search.operations,
         ..Measures::default()
     };
     let mut latencies = Vec::new();

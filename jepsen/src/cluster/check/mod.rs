@@ -13,7 +13,6 @@
 //! | `minority` | a minority that is cut off answers nothing linearizable later than two election timeouts |
 //! | `converge` | after each fault all members answer, and show one hash soon: within five seconds for Holdfast |
 //! | `invariant` | the rules of each workload hold in every state: the sum of accounts, groups written together, counters without gap |
-//! | `register` | a search for an order, independent of revisions, finds one for each register |
 //! | `process` | no process ended or panicked without being made to |
 //!
 //! A run also has to show that it tested something: each fault that was asked for happened, and clients got enough
@@ -27,7 +26,6 @@ mod lease;
 mod measure;
 mod minority;
 mod order;
-mod register;
 mod replay;
 mod watch;
 
@@ -122,19 +120,11 @@ pub(crate) fn check(conditions: &Conditions, history: &History) -> Verdict {
     minority::check(conditions, history, &mut findings);
     converge::check(conditions, history, &mut findings);
     lease::check(conditions, history, &floors, &replay, &mut findings);
-    let search = register::check(history, &mut findings);
-    let mut lacking = coverage::lacking(conditions, history);
-    if search.given_up > 0 {
-        let keys = search.given_up;
-        lacking.push(format!(
-            "the search for an order gave up on {keys} registers"
-        ));
-    }
     Verdict {
         violations: findings.violations,
         broken: findings.broken,
-        lacking,
-        measures: measure::measure(conditions, history, &search),
+        lacking: coverage::lacking(conditions, history),
+        measures: measure::measure(conditions, history),
     }
 }
 

@@ -58,6 +58,7 @@ impl Nemesis {
         }
         proofs.push(format!("{} started again", names(&nodes)));
         Ok(Struck {
+            failure: None,
             begin,
             end,
             took_leader: took_leader && has_majority,

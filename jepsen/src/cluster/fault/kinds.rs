@@ -159,6 +159,18 @@ pub(crate) const KINDS: &[Kind] = &[
         "one member can send and not receive, or receive and not send",
     ),
     kind(
+        "part-inbound",
+        What::Cut(partition::Form::Inbound),
+        NET,
+        "the leader's peer port is closed, while its own connections work",
+    ),
+    kind(
+        "part-mtu",
+        What::Cut(partition::Form::BlackHole),
+        NET,
+        "the leader's large packets are dropped: an MTU black hole",
+    ),
+    kind(
         "part-flap",
         What::Cut(partition::Form::Flap),
         NET,

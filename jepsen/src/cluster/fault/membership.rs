@@ -185,7 +185,7 @@ impl Nemesis {
             nodes: vec![spare],
             begin,
             end,
-            happened: grown.converged.is_some(),
+            happened: grown.recovered.is_some(),
             proof: format!(
                 "{} joined as member {id:x}, showed the same hash as the others, and was removed",
                 name(spare)

@@ -49,6 +49,8 @@ struct Struck {
     minority: Vec<usize>,
     happened: bool,
     proof: String,
+    /// What the cluster failed to do while the fault lasted.
+    failure: Option<String>,
 }
 
 /// What happened after a fault.
@@ -67,6 +69,9 @@ pub(crate) struct Nemesis {
     pub(crate) cluster: Cluster,
     pub(crate) world: Arc<World>,
     pub(crate) rng: SimRng,
+    /// Another program's clients are writing and compacting. Its checker must know every write, so none is sent from
+    /// here, and a hash cannot be taken before its revision is compacted.
+    pub(crate) has_external_traffic: bool,
 }
 
 impl Nemesis {
@@ -95,7 +100,7 @@ impl Nemesis {
             end: struck.end,
             recovered: recovery.recovered,
             converged: recovery.converged,
-            damage: recovery.damage,
+            damage: recovery.damage.or(struck.failure),
             leader: leader.ok(),
             took_leader: struck.took_leader,
             minority: struck.minority,
@@ -139,8 +144,10 @@ impl Nemesis {
     /// Sends writes to the survivors until one is acknowledged. For survivors that are a majority without their old
     /// leader and must elect a new one.
     fn probe(&self, survivors: Vec<usize>) {
-        let world = Arc::clone(&self.world);
-        tokio::spawn(traffic::probe(world, survivors, PROBE_PATIENCE));
+        if !self.has_external_traffic {
+            let world = Arc::clone(&self.world);
+            tokio::spawn(traffic::probe(world, survivors, 0, PROBE_PATIENCE));
+        }
     }
 
     /// Heals and starts everything. Returns when every member has answered a linearizable read and shows the same hash.
@@ -172,6 +179,10 @@ impl Nemesis {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         recovery.recovered = Some(self.world.now());
+        if self.has_external_traffic {
+            self.cluster.forgive_no_more(&members);
+            return Ok(recovery);
+        }
         // No compaction meanwhile: a compacted revision has no hash.
         let world = Arc::clone(&self.world);
         let _guard = world.compaction.lock().await;

@@ -13,6 +13,10 @@ use crate::cluster::traffic;
 
 /// How much longer a cut lasts than other faults.
 const LONGER: Duration = Duration::from_millis(1_500);
+/// The longest packet that passes an MTU black hole.
+const BLACK_HOLE_MTU: usize = 1_000;
+/// How long the other members may take to replace a leader that is only partly cut off.
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Form {
@@ -24,6 +28,10 @@ pub(super) enum Form {
     Kill,
     Flap,
     Loss,
+    /// The leader's peer port is closed, and its own connections work.
+    Inbound,
+    /// The leader's large packets are dropped.
+    BlackHole,
 }
 
 /// Cuts that belong together.
@@ -54,6 +62,7 @@ impl Nemesis {
         let took_leader = shape.minority.contains(&leader);
         let survivors = self.others(&shape.minority);
         let mut also = String::new();
+        let mut failure = None;
         let (begin, end, dropped) = if matches!(form, Form::Flap) {
             self.flap(&shape, duration).await?
         } else {
@@ -81,6 +90,16 @@ impl Nemesis {
                 last(duration / 3).await;
                 self.cluster.start(target)?;
                 last(duration / 3).await;
+            } else if matches!(form, Form::Inbound | Form::BlackHole) && !self.has_external_traffic
+            {
+                let (world, others) = (Arc::clone(&self.world), self.others(&[leader]));
+                let probe = traffic::probe(world, others, 4 * BLACK_HOLE_MTU, TAKEOVER_TIMEOUT);
+                if !tokio::join!(probe, last(duration)).0 {
+                    failure = Some(format!(
+                        "no write through the other members succeeded within {TAKEOVER_TIMEOUT:?}"
+                    ));
+                }
+                also = format!("; {}", self.new_leader(leader));
             } else {
                 last(duration).await;
             }
@@ -104,6 +123,7 @@ impl Nemesis {
             },
             happened: dropped.iter().any(|(_, packets)| *packets > 0),
             proof,
+            failure,
             nodes: shape.nodes,
         })
     }
@@ -159,6 +179,34 @@ impl Nemesis {
                     cuts: cuts.collect(),
                     nodes: vec![target],
                     about: if is_deaf { "deaf:" } else { "mute:" }.to_owned(),
+                    minority: Vec::new(),
+                }
+            }
+            Form::Inbound => {
+                let url = &self.cluster.nodes[leader].setup.peer_url;
+                let port = url.rsplit(':').next().unwrap_or_default().parse()?;
+                let cuts = self.others(&[leader]).into_iter().map(|from| Cut {
+                    from,
+                    to: leader,
+                    loss: Loss::ToPort(port),
+                });
+                Shape {
+                    cuts: cuts.collect(),
+                    nodes: vec![leader],
+                    about: "peer port closed:".to_owned(),
+                    minority: Vec::new(),
+                }
+            }
+            Form::BlackHole => {
+                let cuts = self.others(&[leader]).into_iter().map(|to| Cut {
+                    from: leader,
+                    to,
+                    loss: Loss::LongerThan(BLACK_HOLE_MTU),
+                });
+                Shape {
+                    cuts: cuts.collect(),
+                    nodes: vec![leader],
+                    about: "large packets dropped:".to_owned(),
                     minority: Vec::new(),
                 }
             }

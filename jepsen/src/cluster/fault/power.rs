@@ -101,6 +101,7 @@ impl Nemesis {
         let survivors = self.others(&nodes);
         let has_majority = survivors.len() >= self.majority();
         Ok(Struck {
+            failure: None,
             begin,
             end,
             took_leader: nodes.contains(&leader) && has_majority,

@@ -54,6 +54,7 @@ impl Nemesis {
             proof = format!("{proof}; {succession}");
         }
         Ok(Struck {
+            failure: None,
             nodes: vec![target],
             begin,
             end,
