@@ -92,7 +92,6 @@ impl Start for Server {
             own.push(format!(
                 "--listen-api-urls=http://{api},https://{encrypted}"
             ));
-            own.push("--insecure-peers".to_owned());
         }
         if side.kind == Kind::Etcd {
             own.push(format!("--initial-advertise-peer-urls=http://{peer}"));
@@ -267,6 +266,8 @@ fn spawn(
             command.arg(format!("--advertise-client-urls={client_url}"));
             command.arg(format!("--listen-peer-urls=http://{peer}"));
             command.arg("--log-level=error");
+            // A variable, because etcd and older versions of Holdfast would refuse the flag.
+            command.env("HOLDFAST_INSECURE_PEERS", "true");
         }
     }
     if let Some(certificates) = &side.certificates {

@@ -104,10 +104,10 @@ pub(crate) const NODE: &[Flag] = flags! {
     "version" Bool, "false" Works "Print the version and exit.";
 
     [Own]
-    "listen-api-urls" List, "" Works "Where kubectl connects: https, or http on loopback. Without etcd's URL and cluster flags: https://127.0.0.1:6443.";
+    "listen-api-urls" List, "" Works "Where kubectl connects; http only on loopback. Without etcd's URL/cluster flags: port 6443.";
     "api-cert-dir" Text, "" Works "Folder of the API's certificates; missing ones are made. If not given: pki in the data folder.";
-    "guard-registry" Bool, "true" Works "If the store holds the Kubernetes API's keys (/registry/): refuse writes and anonymous reads of them on etcd's port.";
-    "insecure-peers" Bool, "false" Works "Serve the Kubernetes API although the peer port asks for no certificate. Also HOLDFAST_INSECURE_PEERS.";
+    "guard-registry" Bool, "true" Works "On etcd's port, refuse writes and anonymous reads of the Kubernetes API's keys (/registry/).";
+    "insecure-peers" Bool, "false" Works "Allow the Kubernetes API beside a peer port without mTLS. Also HOLDFAST_INSECURE_PEERS.";
     "client-shards" Number(0, 1024), "0" Works "Threads that serve client connections; 0 means one per core.";
     "memory-budget" Size, "512MiB" Works "Total memory, roughly. The index of all keys comes first; values and caches share the rest.";
     "wal-direct-writes" Bool, "true" Works "Write the raft log without the page cache, if the file system supports that.";
@@ -345,7 +345,7 @@ pub(crate) const SNAPSHOT_RESTORE: &[Flag] = flags! {
     "initial-cluster-token" Text, "etcd-cluster" Works "Gives clusters with the same addresses different ids.";
     "initial-advertise-peer-urls" List, "http://localhost:2380" Works "What peers will connect to; the member's id is made from it.";
     "skip-hash-check" Bool, "false" Works "Accept a file whose digest is missing or wrong, such as a copy of member/snap/db.";
-    "bump-revision" Number(0, MAX), "0" Works "Raise the newest revision by this. If not given, data with /registry/ is raised by 1000000000 and marked compacted; 0 turns that off.";
+    "bump-revision" Number(0, MAX), "0" Works "Raise the revision by this. If not given, Kubernetes data gets 10^9 and is marked compacted.";
     "mark-compacted" Bool, "false" Works "Mark everything up to the raised revision as compacted; needs --bump-revision.";
     "initial-memory-map-size" Number(0, MAX), "0" NoEffect "The database is not mapped.";
 };

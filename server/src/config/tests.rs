@@ -684,7 +684,10 @@ fn the_compaction_mode_decides_the_unit_of_the_retention() {
     let retention = |arguments: &[&str]| read(arguments, &[]).unwrap().auto_compaction;
     let text = |text: &str| format!("--auto-compaction-retention={text}");
     let hours = |hours: u64| Some(Retention::Time(Duration::from_secs(3600 * hours)));
-    assert_eq!(retention(&["--name=one"]), None);
+    assert_eq!(
+        retention(&["--listen-peer-urls=http://127.0.0.1:2380"]),
+        None
+    );
     let api = "--listen-api-urls=https://127.0.0.1:6443";
     assert_eq!(retention(&[api]), hours(1));
     assert_eq!(retention(&[api, &text("0")]), None);

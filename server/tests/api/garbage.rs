@@ -139,7 +139,7 @@ fn an_owner_with_many_dependents_does_not_hold_up_other_namespaces() {
         for worker in 0..8 {
             let (api, crowded, references) = (&api, &crowded, &references);
             scope.spawn(move || {
-                for number in 0..100 {
+                for number in 0..250 {
                     let name = format!("m{worker}-{number}");
                     api.create(
                         crowded,
@@ -157,15 +157,12 @@ fn an_owner_with_many_dependents_does_not_hold_up_other_namespaces() {
     let mut watch = api.watch(
         "/api/v1/configmaps?watch=1&sendInitialEvents=false&resourceVersionMatch=NotOlderThan",
     );
-    // Both requests are sent at once, and the order of the events shows who had to wait.
-    let mut connection = api.connect();
-    for path in [
-        format!("{crowded}/owner?propagationPolicy=Orphan"),
-        format!("{other}/parent"),
-    ] {
-        connection.write(&delete(path)).unwrap();
-    }
+    api.send(&delete(format!("{crowded}/owner?propagationPolicy=Orphan")))
+        .ok(200);
     let mut events = std::iter::from_fn(|| watch.next().unwrap());
+    // The collector has begun. The order of the later events shows who had to wait.
+    events.find(|event| event.name().starts_with('m')).unwrap();
+    api.send(&delete(format!("{other}/parent"))).ok(200);
     let first = events.find(|event| event.what == "DELETED" && event.name() != "parent");
     assert_eq!(first.unwrap().name(), "child");
     api.wait_until_gone(&format!("{crowded}/owner"));

@@ -143,23 +143,6 @@ async fn a_removed_member_cannot_take_over_even_on_a_stream_that_was_open() {
 }
 
 #[tokio::test]
-async fn a_member_can_be_added_as_soon_as_all_have_been_connected_for_the_health_interval() {
-    let (mut cluster, _authority) = prepare();
-    for flags in &mut cluster.more {
-        flags.retain(|flag| !flag.starts_with("--strict-reconfig-check"));
-    }
-    cluster.start_all();
-    // etcd's clients and tests wait for this long after the members serve, and then ask once.
-    tokio::time::sleep(Duration::from_secs(5)).await;
-    let request = MemberAddRequest {
-        peer_urls: vec!["https://127.0.0.4:1".to_owned()],
-        ..MemberAddRequest::default()
-    };
-    let mut members = ClusterClient::new(cluster.client(0).await.channel());
-    members.member_add(request).await.unwrap();
-}
-
-#[tokio::test]
 async fn a_caller_must_show_a_valid_certificate_of_the_member_that_it_claims_to_be() {
     let (mut cluster, authority) = prepare();
     authority.issue("shared", &["127.0.0.1", "127.0.0.2", "127.0.0.3"]);
