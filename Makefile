@@ -1,13 +1,14 @@
 # Two commands do everything on a fresh Debian machine with a Rust toolchain:
 #   make run    install what is missing, build, start a node, print what to type next; a cluster: make run NODES=3
-#   make test   install what is missing, run every test
+#   make test   install what is missing, run the tests of CI
 # More:
+#   make test-long      the slow tests; its parts: mutants, test-timing, etcd-e2e, robustness
 #   make dist           a binary to copy to servers; sooner, but slower: make dist TRAIN=0
 #   make control-plane  the real kube-apiserver, controller manager and scheduler on three members
 #   make bench          side by side with etcd; also bench-api, bench-tls, bench-rights, bench-kubernetes, bench-control-plane,
 #                       bench-objects, bench-access, bench-harness, failover, catchup, fanout, scale
 #   make compare-api    the same requests to the resource API and to the real kube-apiserver
-#   make jepsen         clusters under faults; also faults, mutants, etcd-e2e, explore (an hour with new seeds)
+#   make jepsen         clusters under faults; also faults, explore (an hour with new seeds)
 #   make audit          known faults of what we depend on; also setup, build, lint, doc
 
 CACHE ?= $(or $(HOLDFAST_CACHE),$(HOME)/.cache/holdfast)
@@ -241,7 +242,7 @@ doc: setup
 	RUSTDOCFLAGS=-Dwarnings cargo doc --workspace --no-deps --locked
 
 # Tests that wait for real processes leave much of the machine idle, and so do real faults. They run side by side. Unit tests,
-# tests that only compute and the mutants get what is left. The output of a row in the background comes when it has ended.
+# tests that only compute and the simulation get what is left. The output of a row in the background comes when it has ended.
 COMPUTE := cel fuzz log state
 AFTER_FAULTS := command_line processes
 TARGETS := $(sort $(basename $(notdir $(wildcard */tests/*.rs */*/tests/*.rs) $(patsubst %/main.rs,%,$(wildcard */tests/*/main.rs */*/tests/*/main.rs)))))
@@ -273,7 +274,6 @@ computing:
 
 simulating:
 	chrt --idle 0 $(TESTS) --test simulation
-	chrt --idle 0 $(MAKE) --no-print-directory mutants
 
 # Tests that assert on elapsed time. They need a quiet machine, so they are not part of `make test`.
 test-timing: tests-built
@@ -281,10 +281,13 @@ test-timing: tests-built
 	$(TESTS) --test etcd -- --ignored --test-threads=1 tls::handshakes
 	$(TESTS) --test api -- --ignored --test-threads=1 busy:: crowds:: reads::a_list_of_a_nodes_pods
 
-# Faults that are built in on purpose: a test must catch each of them. See store/src/mutant.rs.
+# Failpoints that break guarantees on purpose: a test must catch each of them. Only some: make mutants ONLY="skip-fsync read-locally"
 mutants: setup protoc
-	$(TESTS) --no-run
-	$$(ls -t target/debug/deps/mutants-* | grep -v '\.d$$' | head -1) --ignored --nocapture
+	@jepsen/mutants.sh $(ONLY)
+
+# What takes too long for every change. Each part also runs alone.
+test-long:
+	$(MAKE) --no-print-directory --jobs=1 --keep-going mutants test-timing etcd-e2e robustness
 
 # The part of jepsen that every change must pass: real processes, each workload and each kind of fault once; without
 # root, only the faults that need none. Members must reach one hash; how fast is measured on a quiet machine.
@@ -374,7 +377,7 @@ $(BENCHMARK): benches/etcd-benchmark/go.mod benches/etcd-benchmark/go.sum
 	mkdir -p "$(TOOLS)/bin" && cd benches/etcd-benchmark && \
 	CGO_ENABLED=0 go build -mod=readonly -trimpath -ldflags "-s -w" -o "$@.part" go.etcd.io/etcd/v3/tools/benchmark && mv "$@.part" "$@"
 
-# Measures how size and time grow: two hours, of which one is the steady run. See docs/benchmarks-history.md.
+# Measures how size and time grow: two hours, of which one is the steady run.
 scale: measured
 	target/dist/holdfast-bench scale --parts count,hash,stream,compaction,churn,steady --json target/scale.json --plots target
 	target/dist/holdfast-bench scale --parts big --budget 1GiB --json target/scale-big.json
@@ -401,6 +404,11 @@ $(ROBUSTNESS): $(wildcard jepsen/robustness/*)
 	echo "building the checkers of etcd's robustness suite (Go, one to three minutes)"; \
 	mkdir -p "$(TOOLS)/bin" && cd jepsen/robustness && \
 	CGO_ENABLED=0 go build -mod=readonly -trimpath -ldflags "-s -w" -o "$@.part" . && mv "$@.part" "$@"
+
+# etcd's robustness suite on three members under faults: each kind of its traffic once.
+robustness: setup protoc network robustness-checker
+	$(BUILD_TESTS)
+	$(SUDO) target/debug/jepsen robustness --checker $(ROBUSTNESS) --binary target/debug/holdfast --seed $(FAULT_SEED)
 
 # etcd's own end-to-end tests, with Holdfast in the place of etcd: ten minutes. Only some: make etcd-e2e RUN=TestMemberAdd
 etcd-e2e: setup protoc etcd

@@ -12,7 +12,6 @@ use proto::etcd::etcdserverpb::{
 };
 
 use crate::answer::Refusal;
-use crate::mutant::{self, Mutant};
 
 /// The alarms that are on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -51,7 +50,7 @@ impl Alarms {
     ///
     /// `CORRUPT` refuses every write, even one that would free space. `NOSPACE` refuses only what needs space.
     pub fn refuses(&self, op: &Op) -> Option<Refusal> {
-        if self.active.is_empty() || mutant::is_on(Mutant::AlarmIgnored) {
+        if self.active.is_empty() {
             return None;
         }
         let writes = match op {

@@ -21,7 +21,6 @@ use crate::layout;
 use crate::leases::{LeaseChange, Leases};
 use crate::level;
 use crate::members::Members;
-use crate::mutant::{self, Mutant};
 use crate::mvcc::index::{Builder, Index};
 use crate::mvcc::range::{Interval, Selection, versions};
 use crate::mvcc::room::Room;
@@ -320,14 +319,9 @@ impl Machine {
                 |out| {
                     // Everything that is readable is also retained, for now.
                     let retained_revision = compact_revision;
-                    let named = if mutant::is_on(Mutant::AppliedTwice) {
-                        self.applied.unwrap_or(applied)
-                    } else {
-                        applied
-                    };
                     layout::put_state(
                         out,
-                        named,
+                        applied,
                         membership,
                         revision,
                         compact_revision,
@@ -658,9 +652,7 @@ fn apply_command(
         return Ok(Err(refusal));
     }
     let asked = Asked::Command(op);
-    if !mutant::is_on(Mutant::RightsForgotten)
-        && let Err(denial) = writer.auth.permits(caller, asked, writer.leases)
-    {
+    if let Err(denial) = writer.auth.permits(caller, asked, writer.leases) {
         return Ok(Err(denial.into()));
     }
     Ok(match op {
@@ -689,7 +681,7 @@ fn apply_command(
             Ok(Answer::LeaseCheckpoints)
         }
         Op::LeaseExpiry(expiry) => {
-            if expiry.term != term && !mutant::is_on(Mutant::LeaseExpiredByAnybody) {
+            if expiry.term != term {
                 return Ok(Err(Refusal::LeaderGone));
             }
             writer.lease_expire(expiry).map(Answer::LeaseRevoke)

@@ -69,7 +69,7 @@ pub const fn newest() -> u32 {
 #[cfg(debug_assertions)]
 pub fn newest() -> u32 {
     static IS_NEXT: std::sync::OnceLock<bool> = std::sync::OnceLock::new();
-    // As with mutants, the store reads the environment here, and never in a release.
+    // The store reads the environment here, and never in a release.
     if *IS_NEXT.get_or_init(|| std::env::var_os("HOLDFAST_NEXT_VERSION").is_some()) {
         NEXT
     } else {

@@ -13,7 +13,6 @@ use proto::command::member_change::{Add, Change, Publish, Update};
 use proto::etcd::etcdserverpb::Member;
 
 use crate::answer::Refusal;
-use crate::mutant::{self, Mutant};
 
 /// The members, and the ids of removed ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -121,9 +120,7 @@ impl Members {
             return Err(Refusal::NoVoter);
         }
         self.members.remove(&id);
-        if !mutant::is_on(Mutant::RemovedMemberForgotten) {
-            self.removed.insert(id);
-        }
+        self.removed.insert(id);
         Ok(true)
     }
 

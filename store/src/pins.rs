@@ -8,7 +8,6 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::mutant::{self, Mutant};
 use crate::reader::View;
 
 /// How many views are remembered before those that nobody holds any more are cleaned up.
@@ -62,9 +61,6 @@ impl Pins {
 
     /// The oldest revision that a read needs; the newest revision if no read runs.
     pub(crate) fn oldest(&self) -> i64 {
-        if mutant::is_on(Mutant::PinForgotten) {
-            return i64::MAX;
-        }
         let pinned = self.revisions.lock().keys().next().copied();
         let mut views = self.views.lock();
         views.trim();

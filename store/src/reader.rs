@@ -21,7 +21,6 @@ use crate::hash::{self, KvHash};
 use crate::history::{self, History, Version};
 use crate::leases::Leases;
 use crate::members::Members;
-use crate::mutant::{self, Mutant};
 use crate::mvcc::chosen::Chosen;
 use crate::mvcc::index::Index;
 use crate::mvcc::pace::Pace;
@@ -119,7 +118,7 @@ impl Reader {
     fn pin_in_view(&self, revision: i64) -> Result<(Pin, Arc<View>), Refusal> {
         let (pin, view) = self.pin_from(revision);
         let compacted = view.compact_revision;
-        if revision < compacted - i64::from(mutant::is_on(Mutant::CompactedOffByOne)) {
+        if revision < compacted {
             return Err(Refusal::Compacted {
                 requested: revision,
                 compacted,

@@ -13,7 +13,6 @@ use std::sync::Arc;
 use crate::engine::{Batch, Family, StateEngine, Step};
 use crate::error::StoreError;
 use crate::layout::{self, Op, SweptTo};
-use crate::mutant::{self, Mutant};
 use crate::reader::Reader;
 use crate::snapshot;
 
@@ -55,9 +54,6 @@ impl Sweep {
 
     /// The revision before which history is given up, as a crash would leave the state; -1 if none.
     pub fn durable_revision(&self) -> Result<i64, StoreError> {
-        if mutant::is_on(Mutant::HorizonNotDurable) {
-            return Ok(self.reader.view().compact_revision);
-        }
         let durable = snapshot::durable(&*self.reader.engine())?;
         Ok(durable.map_or(-1, |name| name.retained_revision))
     }

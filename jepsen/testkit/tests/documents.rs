@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Documents with tables that name the tests for what they say.
-const DOCUMENTS: [&str; 3] = ["guarantees.md", "audit.md", "mutants.md"];
+const DOCUMENTS: [&str; 2] = ["guarantees.md", "audit.md"];
 
 /// Crates that had a fault which could reach a node, and the first version without it. `make audit` knows more, but needs
 /// the net.

@@ -538,7 +538,6 @@ fn storage_panic_scan() {
 fn readindex_unique_per_attempt() {
     let mut pauses = 0;
     let mut terms = 0;
-    // One of the first two seeds catches the mutant `read-index-reused`.
     for seed in 0..3 {
         let plan = many_nodes::Plan {
             seed,

@@ -15,7 +15,6 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
 use proto::peer::{HelloReply, HelloRequest, LogId, Remembered};
-use store::mutant::{self, Mutant};
 
 use super::authorization::Standing;
 use super::memory::{Memory, Own, REPLACE};
@@ -237,7 +236,7 @@ impl Greeter {
 /// lacks, or has of another term. None if it does not.
 fn differs(applied: Option<LogId>, own_term: u64, reply: &HelloReply) -> Option<String> {
     let applied = applied?;
-    if reply.leads_in == 0 || reply.leads_in < own_term || mutant::is_on(Mutant::PastReplaced) {
+    if reply.leads_in == 0 || reply.leads_in < own_term {
         return None;
     }
     let last = reply.has.as_ref().and_then(|has| has.last);

@@ -19,7 +19,6 @@ use parking_lot::Mutex;
 use proto::peer::{LogId, Remembered};
 use serde::{Deserialize, Serialize};
 use store::fs::{BLOCK, WalFs};
-use store::mutant::{self, Mutant};
 use tokio::sync::oneshot;
 
 use crate::exec::{Queue, Work};
@@ -332,9 +331,6 @@ pub struct Own<'a> {
 impl Own<'_> {
     /// What this member lacks of what another one remembers of it, in words.
     pub fn lacks(&self, remembered: &Remembered) -> Option<String> {
-        if mutant::is_on(Mutant::LossUnnoticed) {
-            return None;
-        }
         if let Some(start) = remembered
             .starts
             .iter()

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use store::leases::LeaseChange;
 use store::log::{Log, LogError};
-use store::mutant::{self, Mutant};
+use store::mutant;
 use store::snapshot::Received;
 use store::{Auth, Entry, Machine, SnapshotName, StateEngine, StoreError};
 use tokio::sync::oneshot;
@@ -156,7 +156,7 @@ impl ApplyWorker {
     /// Syncs what was left to this worker.
     fn sync(&self, log: Option<Log>, entries: &[Entry]) -> Result<(), LogError> {
         if let (Some(log), Some(last)) = (log, entries.last())
-            && !mutant::is_on(Mutant::LeftUnsynced)
+            && !mutant::is_on("left-unsynced")
         {
             log.make_durable(last.id.index)?;
             self.core.committed_by_apply();

@@ -11,10 +11,7 @@ use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 use proto::peer::ForwardRequest;
 use proto::peer::forward_reply::Outcome;
-use store::mutant::{self, Mutant};
-use store::{
-    Answer, Answered, LogId, Membership, Reader, StateEngine, StoreError, StoredMembership,
-};
+use store::{Answered, LogId, Membership, Reader, StateEngine, StoreError, StoredMembership};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::connectivity::Connectivity;
@@ -425,13 +422,7 @@ impl Core {
                     committed.saturating_sub(*proposed),
                     now.saturating_sub(*committed),
                 ];
-                let mut result = answered.outcome.map_err(CallError::Refused);
-                if mutant::is_on(Mutant::StaleRevision)
-                    && let Ok(Answer::Put(put)) = &mut result
-                    && let Some(header) = &mut put.header
-                {
-                    header.revision -= 1;
-                }
+                let result = answered.outcome.map_err(CallError::Refused);
                 bulk.add(waiter.reply, Proposed { result, stages });
             }
         }

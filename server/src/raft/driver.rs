@@ -11,7 +11,6 @@ use openraft::{AsyncRuntime, Instant as _, ServerState};
 use parking_lot::Mutex;
 use store::Members;
 use store::log::Log;
-use store::mutant::{self, Mutant};
 
 use super::apply::Jobs;
 use super::flush::Flushes;
@@ -145,13 +144,7 @@ pub(super) async fn look_after<R: AsyncRuntime>(driver: Arc<Driver<R>>) {
             metrics.snapshot
         };
         // Do not use openraft's `last_applied`: it may be one job ahead, and a flush would not contain that job yet.
-        let applied = if mutant::is_on(Mutant::FlushAhead) {
-            let receiver = driver.raft.metrics();
-            let metrics = receiver.borrow_watched();
-            metrics.last_applied.map_or(0, |id| id.index)
-        } else {
-            driver.core.applied_index()
-        };
+        let applied = driver.core.applied_index();
         let flushed = snapshot.map_or(0, |id| id.index);
         // One flush at a time: the next one starts when the last one is done. None on a full disk: it would fail, and
         // then RocksDB checks only every five seconds whether there is space again.

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use store::mutant::{self, Mutant};
+use store::mutant;
 use store::{SnapshotName, StateEngine, StoreError, snapshot};
 use tokio::sync::oneshot;
 
@@ -51,7 +51,7 @@ impl FlushWorker {
     }
 
     fn flush(&self, engine: &dyn StateEngine) -> Result<Option<SnapshotName>, StoreError> {
-        if mutant::is_on(Mutant::PurgeBeforeFlush) {
+        if mutant::is_on("purge-before-flush") {
             return snapshot::current(engine);
         }
         engine.flush()?;

@@ -17,7 +17,7 @@ use proto::command::command::Op;
 use proto::command::{Command, LeaseCheckpoints};
 use proto::etcd::etcdserverpb::LeaseCheckpoint;
 use proto::peer::{LeasesReply, LeasesRequest, leases_reply};
-use store::mutant::{self, Mutant};
+use store::mutant;
 
 use super::Core;
 use super::proposer::MAX_WAITING;
@@ -233,15 +233,13 @@ async fn renew_here(core: &Core, ids: &[i64]) -> Outcome {
     let now = core.clock.now();
     let renew = || Vec::from_iter(ids.iter().map(|&id| core.lessor.renew(id, now)));
     // The leases must not run out during the confirmation.
-    let mut renewals = renew();
-    if !mutant::is_on(Mutant::RenewalUnconfirmed) {
+    renew();
+    if !mutant::is_on("renewal-unconfirmed") {
         core.reads.submit(now, ANSWER)?.await?;
     }
     // A follower may apply a grant or a revoke before the leader does. Only now has the leader applied all that a client
     // could know of.
-    if !mutant::is_on(Mutant::RenewalBeforeApply) {
-        renewals = renew();
-    }
+    let renewals = renew();
     // Nobody waits for the log here: on a stalled disk, that would hold up the keep-alives of all other leases.
     if renewals.contains(&Renewal::Checkpointed) {
         let to_clear = core.lessor.checkpoints_to_clear(ids, now);

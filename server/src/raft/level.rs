@@ -7,7 +7,6 @@ use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::WatchReceiver;
 use proto::command::command::Op;
 use proto::peer::ForwardRequest;
-use store::mutant::{self, Mutant};
 use store::{FEATURE_LEVEL, level};
 
 use super::{Core, RaftOf};
@@ -18,7 +17,7 @@ use crate::peer::memory::Memory;
 pub(super) fn next<R: AsyncRuntime>(raft: &RaftOf<R>, core: &Core, memory: &Memory) -> u32 {
     let view = core.reader.view();
     // The usual case: nobody needs to know more than the cluster's level.
-    if view.level >= core.newest_level || mutant::is_on(Mutant::LevelForced) {
+    if view.level >= core.newest_level {
         return core.newest_level;
     }
     let receiver = raft.metrics();

@@ -11,7 +11,7 @@ use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
 use openraft::type_config::alias::{LogIdOf, VoteOf};
 use openraft::{AsyncRuntime, LogState, OptionalSend};
 use store::log::Log;
-use store::mutant::{self, Mutant};
+use store::mutant;
 use store::{Entry, Payload, Vote};
 use tokio::sync::oneshot;
 
@@ -206,7 +206,7 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStorage {
     }
 
     async fn save_vote(&mut self, vote: &VoteOf<Types<R>>) -> Result<(), io::Error> {
-        if mutant::is_on(Mutant::VoteForgotten) {
+        if mutant::is_on("vote-forgotten") {
             return Ok(());
         }
         let vote = store_vote(vote);
@@ -237,23 +237,7 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStorage {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<Entry> = entries.into_iter().map(store_entry).collect();
-        if mutant::is_on(Mutant::AnswerBeforeCommit) && self.log.failure().is_none() {
-            self.log.append(entries, Box::new(drop));
-            callback.io_completed(Ok(()));
-            return Ok(());
-        }
-        let core = self.core.clone();
-        if mutant::is_on(Mutant::AckBeforeSync) && self.log.failure().is_none() {
-            let wake = move |_: io::Result<()>| {
-                if let Some(core) = core {
-                    core.synced_waker.wake();
-                }
-            };
-            self.log.append(entries, Box::new(wake));
-            callback.io_completed(Ok(()));
-            return Ok(());
-        }
-        let Some(core) = core else {
+        let Some(core) = self.core.clone() else {
             let done = move |result| callback.io_completed(result);
             self.log.append(entries, Box::new(done));
             return Ok(());
@@ -267,7 +251,7 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStorage {
             }
         };
         let entries = match entries.last().map(|entry| entry.id.index) {
-            Some(last) if self.may_be_left(&core, &entries) => {
+            Some(last) if self.may_be_left(&core, &entries) || mutant::is_on("ack-before-sync") => {
                 let synced = synced.clone();
                 let done = Box::new(move |result| synced(&result));
                 match self.log.append_left(entries, done) {
@@ -300,9 +284,7 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStorage {
             applied.is_some_and(|applied| last.is_none_or(|last| last.index < applied.index))
         };
         // This should never happen: what leaders send is checked before consensus gets it.
-        if let Some(core) = self.core.as_ref().filter(|core| is_applied(core))
-            && !mutant::is_on(Mutant::PastReplaced)
-        {
+        if let Some(core) = self.core.as_ref().filter(|core| is_applied(core)) {
             let reason = "consensus was about to remove an entry that is applied";
             core.quarantine(reason.to_owned());
             return Err(io::Error::other(reason));

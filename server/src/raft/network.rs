@@ -16,7 +16,6 @@ use openraft::raft::{
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
 use openraft::{AsyncRuntime, OptionalSend};
 use store::Reader;
-use store::mutant::{self, Mutant};
 
 use super::connectivity::Connectivity;
 use super::on_its_way::OnItsWay;
@@ -109,33 +108,6 @@ struct LostEntry {
     index: u64,
 }
 
-/// What a peer answers to entries.
-type Appended<'s, R> = BoxStream<'s, Result<StreamAppendResult<Types<R>>, RPCError<Types<R>>>>;
-
-/// A mutant: says that the peer has all that is sent to it.
-fn believe<'s, R: AsyncRuntime>(
-    link: &dyn Link,
-    input: impl Stream<Item = AppendEntriesRequest<Types<R>>> + OptionalSend + 'static,
-) -> Appended<'s, R> {
-    let (sent, believed) = tokio::sync::mpsc::unbounded_channel();
-    let input = input.inspect(move |request| {
-        let last = request.entries.last().map(|entry| entry.log_id);
-        // The receiver may be gone already.
-        let _ = sent.send(last.or(request.prev_log_id));
-    });
-    let opened = link.append(Box::pin(input.map(wire::append_request)));
-    drop(R::spawn(async move {
-        if let Ok(answers) = opened.await {
-            answers.for_each(|_| std::future::ready(())).await;
-        }
-    }));
-    let believed = stream::unfold(believed, |mut believed| async move {
-        let last = believed.recv().await?;
-        Some((Ok(Ok(last)), believed))
-    });
-    Box::pin(believed)
-}
-
 impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
     type SnapshotData = SnapshotHandle;
 
@@ -174,9 +146,6 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
             }
             let pause = connectivity.clone();
             let input = input.take_while(move |_| future::ready(!pause.is_paused()));
-            if mutant::is_on(Mutant::QuorumNotAwaited) {
-                return Ok(believe(&*link, input));
-            }
             let on_its_way = Arc::new(OnItsWay::default());
             let sending = on_its_way.clone();
             // All requests of a stream have the same leader and term.

@@ -3,13 +3,12 @@
 //! Every later leader has what is applied here, since it was committed. If a leader has another entry in its place, an
 //! acknowledged write was lost, here or there. Nothing is taken from it then: this member may hold the only copy.
 
-use store::mutant::{self, Mutant};
 use store::{LogId, Terms, View};
 
 /// Whether an entry of the leader's stands where this member has applied another one.
 pub(super) fn contradicts(view: &View, id: LogId) -> bool {
     let applied = view.term_at(id.index);
-    applied.is_some_and(|term| term != id.term) && !mutant::is_on(Mutant::PastReplaced)
+    applied.is_some_and(|term| term != id.term)
 }
 
 /// Whether a leader's state, which ends with the entry `last` and knows where each term began, lacks what is applied here.

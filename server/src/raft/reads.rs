@@ -12,7 +12,7 @@ use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::{AsyncRuntime, ReadPolicy};
 use parking_lot::Mutex;
 use proto::peer::ReadIndexRequest;
-use store::mutant::{self, Mutant};
+use store::mutant;
 
 use super::proposer::MAX_WAITING;
 use super::{Core, RaftOf};
@@ -146,9 +146,8 @@ pub(super) async fn run<R: AsyncRuntime>(
     transport: Arc<dyn Transport>,
     patience: Duration,
 ) {
-    let mut before = None;
     while core.reads.begin().await {
-        let outcome = confirm(&raft, &core, &*transport, patience, &mut before).await;
+        let outcome = confirm(&raft, &core, &*transport, patience).await;
         core.reads.end(&outcome);
     }
 }
@@ -158,7 +157,6 @@ async fn confirm<R: AsyncRuntime>(
     core: &Core,
     transport: &dyn Transport,
     patience: Duration,
-    before: &mut Option<u64>,
 ) -> Outcome {
     let until = core.clock.now() + patience;
     // Each try asks anew: a point is never carried over from one leader, or one try, to the next.
@@ -182,11 +180,10 @@ async fn confirm<R: AsyncRuntime>(
         });
         let _ = R::timeout(PAUSE, another).await;
     };
-    let before = before.replace(index);
-    let index = match before {
-        Some(before) if mutant::is_on(Mutant::ReadIndexReused) => before,
-        _ if mutant::is_on(Mutant::ReadBeforeApply) => 0,
-        _ => index,
+    let index = if mutant::is_on("read-before-apply") {
+        0
+    } else {
+        index
     };
     std::future::poll_fn(|context| {
         core.applied_waker.register(context.waker());
@@ -210,9 +207,11 @@ async fn point<R: AsyncRuntime>(
 ) -> Result<u64, CallError> {
     let leader = core.leader().ok_or(CallError::NoLeader)?;
     let is_here = leader == core.member_id;
-    if mutant::is_on(Mutant::ReadUnconfirmed) && is_here
-        || mutant::is_on(Mutant::ReadLocally) && !is_here
-    {
+    if mutant::is_on(if is_here {
+        "read-unconfirmed"
+    } else {
+        "read-locally"
+    }) {
         return Ok(core.applied_index());
     }
     if !is_here {

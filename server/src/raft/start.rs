@@ -12,7 +12,7 @@ use openraft::errors::{InitializeError, RaftError};
 use openraft::{AsyncRuntime, SnapshotPolicy};
 use parking_lot::Mutex;
 use store::log::{Log, Worker};
-use store::mutant::{self, Mutant};
+use store::mutant;
 use store::{LogId, Machine, Members};
 
 use super::apply::ApplyWorker;
@@ -367,9 +367,9 @@ fn config(cluster_id: u64, election: Duration, heartbeat: Duration) -> openraft:
         purge_batch_size: 1,
         enable_pre_vote: Some(true),
         // A leader restored in its old term could assign log ids again that followers already hold.
-        enable_leader_restore: Some(mutant::is_on(Mutant::LeaderRestored)),
+        enable_leader_restore: Some(mutant::is_on("leader-restored")),
         // Without it, an old leader in a bridge partition blocks elections for ever.
-        quorum_loss_probe_interval: (!mutant::is_on(Mutant::QuorumLossUnnoticed))
+        quorum_loss_probe_interval: (!mutant::is_on("quorum-loss-unnoticed"))
             .then_some(election * 2),
         ..openraft::Config::default()
     }

@@ -9,7 +9,6 @@ use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf};
 use openraft::{AsyncRuntime, OptionalSend};
 use store::log::Log;
-use store::mutant::{self, Mutant};
 use store::snapshot::{Checkpoint, Received};
 use store::{Entry, Payload, SnapshotName, StateEngine, StoreError};
 use tokio::sync::oneshot;
@@ -113,7 +112,6 @@ impl StateMachine {
         let is_left = (1..=self.core.left_to_apply()).contains(&last);
         if let Some(log) = &self.log
             && !is_left
-            && !mutant::is_on(Mutant::AnswerBeforeCommit)
         {
             std::future::poll_fn(|context| {
                 self.core.synced_waker.register(context.waker());

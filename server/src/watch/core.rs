@@ -12,7 +12,7 @@ use std::task::Waker;
 use std::time::Duration;
 
 use slab::Slab;
-use store::mutant::{self, Mutant};
+use store::mutant;
 use store::{ChangeSet, StoreError};
 
 use super::catch_up::Job;
@@ -282,8 +282,7 @@ impl Core {
 
     /// Whether the watcher was told everything up to the hub's revision, and has begun.
     fn has_all(&self, watcher: &Watcher) -> bool {
-        let is_live = watcher.state == State::Live || mutant::is_on(Mutant::ProgressAhead);
-        is_live && watcher.not_before <= self.revision
+        watcher.state == State::Live && watcher.not_before <= self.revision
     }
 
     /// Tells the revision to idle watchers that want it. Each stream has its own time for that.
@@ -399,7 +398,7 @@ impl Core {
         for key in std::mem::take(&mut stream.stuck) {
             if let Some(State::Stuck(cursor)) = self.watchers.get(&key).map(|watcher| watcher.state)
             {
-                let cursor = cursor - i64::from(mutant::is_on(Mutant::EventsRepeated));
+                let cursor = cursor - i64::from(mutant::is_on("events-repeated"));
                 self.set_state(key, State::Behind(cursor));
             }
         }
@@ -509,7 +508,7 @@ fn stage(
     let mut cursor = after;
     for (number, response) in responses.iter().enumerate() {
         if !stream.outbox.has_room() {
-            if mutant::is_on(Mutant::OverflowLost) {
+            if mutant::is_on("overflow-lost") {
                 return Reached::All;
             }
             return Reached::Only(cursor);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes};
 use prost::encoding::{encode_varint, encoded_len_varint};
 use smallvec::{SmallVec, smallvec};
-use store::mutant::{self, Mutant};
+use store::mutant;
 use store::{Change, ChangeSet, Reader, Record, StoreError};
 
 use super::interest::Interest;
@@ -178,7 +178,7 @@ impl<'a> Batch<'a> {
 
     /// Of these events, the numbers of those after a revision. The numbers must be in order.
     pub(super) fn behind<'n>(&self, numbers: &'n [usize], revision: i64) -> &'n [usize] {
-        let revision = revision + i64::from(mutant::is_on(Mutant::RevisionSkipped));
+        let revision = revision + i64::from(mutant::is_on("revision-skipped"));
         &numbers[numbers.partition_point(|number| self.events[*number].revision <= revision)..]
     }
 
@@ -236,9 +236,6 @@ impl<'a> Batch<'a> {
                 }
                 revisions += 1;
                 last = revision;
-            } else if mutant::is_on(Mutant::RevisionSplit) && bytes >= message_bytes {
-                close(&mut open, last);
-                bytes = 0;
             }
             if interest.is_inside {
                 let previous = match interest.with_previous {

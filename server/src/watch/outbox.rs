@@ -7,7 +7,6 @@ use std::task::Waker;
 
 use parking_lot::Mutex;
 use store::auth::Denial;
-use store::mutant::{self, Mutant};
 
 use super::frame::Payload;
 use super::room::Room;
@@ -224,8 +223,7 @@ impl Outbox {
         let mut state = self.state.lock();
         // Look at the requests first: when a request counts as seen, the hub already knows the watcher that it made.
         let is_open = self.requests.load(Ordering::SeqCst) > 0;
-        let is_complete =
-            self.is_complete.load(Ordering::SeqCst) || mutant::is_on(Mutant::ProgressAhead);
+        let is_complete = self.is_complete.load(Ordering::SeqCst);
         if is_open || !is_complete || state.end.is_some() || into.len() >= REQUESTS_MAX {
             return false;
         }

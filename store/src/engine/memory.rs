@@ -195,7 +195,7 @@ impl State {
         let mut retention = Retention::new(self.horizon);
         let dropped: Vec<_> = self.flushed[Family::Kv as usize]
             .iter()
-            .filter(|(key, value)| picks(key) && !retention.keeps(key, value))
+            .filter(|(key, _)| picks(key) && !retention.keeps(key))
             .map(|(key, _)| key.clone())
             .collect();
         for key in dropped {

@@ -414,8 +414,8 @@ impl CompactionFilterFactory for Filters {
 }
 
 impl CompactionFilter for Filter {
-    fn filter(&mut self, _: u32, key: &[u8], value: &[u8]) -> CompactionDecision {
-        if self.0.keeps(key, value) {
+    fn filter(&mut self, _: u32, key: &[u8], _: &[u8]) -> CompactionDecision {
+        if self.0.keeps(key) {
             CompactionDecision::Keep
         } else {
             CompactionDecision::Remove

@@ -27,7 +27,6 @@ use crate::engine::{Family, StateEngine, Step};
 use crate::entry::LogId;
 use crate::error::StoreError;
 use crate::layout::{self, Op};
-use crate::mutant::{self, Mutant};
 use crate::reader::{Reader, View};
 use crate::record::{Fields, Record};
 
@@ -161,7 +160,7 @@ fn gather<'f>(
     go_on: &mut GoOn<'_>,
 ) -> Result<Option<Sorter<'f>>, ExportError> {
     let mut chosen = Chosen {
-        revision: state.revision - i64::from(mutant::is_on(Mutant::SnapshotWithoutTail)),
+        revision: state.revision,
         compacted: state.compact_revision,
         key: Vec::new(),
         is_settled: false,
@@ -271,8 +270,9 @@ fn put_kept<W: Write + Seek>(
                 // etcd's form has no generation, which means nothing in another log.
                 let mut lease = Lease::decode(value)
                     .map_err(|_| StoreError::damaged("a lease in family meta cannot be read"))?;
-                lease.generation = 0;
-                return Ok(writer.put(key, &lease.encode_to_vec())?);
+                if std::mem::take(&mut lease.generation) != 0 {
+                    return Ok(writer.put(key, &lease.encode_to_vec())?);
+                }
             }
             Ok(writer.put(key, value)?)
         };

@@ -11,7 +11,6 @@ use bytes::Bytes;
 
 use crate::entry::{Entry, LogId, Membership, Payload, Vote};
 use crate::fs::{BLOCK, Blocks};
-use crate::mutant::{self, Mutant};
 
 /// Length and checksum.
 const PREFIX: usize = 8;
@@ -251,7 +250,7 @@ pub(super) fn parse(bytes: &[u8], at: usize, epoch: u32) -> Result<Frame<'_>, Ba
         return Err(Bad::Length(u32_at(rest, 0).unwrap_or(0)));
     }
     let frame = &rest[..size];
-    if u32_at(frame, 4) != Some(checksum(frame)) && !mutant::is_on(Mutant::ChecksumIgnored) {
+    if u32_at(frame, 4) != Some(checksum(frame)) {
         return Err(Bad::Checksum);
     }
     let found = u32_at(frame, 9).unwrap_or(0);

@@ -16,7 +16,6 @@ use super::segment::{self, Blank, FORMAT, Header, Standing};
 use super::writing::Active;
 use crate::entry::Membership;
 use crate::fs::{BLOCK, WalFile, WalFs};
-use crate::mutant::{self, Mutant};
 
 /// What was found.
 pub(super) struct Found {
@@ -396,7 +395,7 @@ impl Recovery<'_> {
         let wrote = |source| failed(self.fs, "repair the end of", sequence, source);
         let written = frame::written_end(&self.bytes);
         let mut cut = None;
-        if written > ending.at && !mutant::is_on(Mutant::TornTailKept) {
+        if written > ending.at {
             // If the tail stayed, its frames could later be taken for the continuation of a shorter batch.
             zero(&**file, ending.at, written).map_err(wrote)?;
             cut = Some(TornTail {

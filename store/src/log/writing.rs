@@ -12,7 +12,7 @@ use super::state::{Failure, Op, Segment, Shared};
 use super::{LITTLE, LogError, LogOptions};
 use crate::entry::{Entry, LogId, Payload};
 use crate::fs::WalFile;
-use crate::mutant::{self, Mutant};
+use crate::mutant;
 
 /// Bytes of a segment that only votes, marks and entries without commands may take: enough for some ten starts.
 const RESERVE: usize = 4 << 10;
@@ -370,16 +370,7 @@ impl Writing {
         let (held, blocks) = self.writer.blocks();
         let at = self.segment.end - held as u64;
         let file = &*self.segment.file;
-        if mutant::is_on(Mutant::BatchTailLost)
-            && let [.., _, (_, last)] = self.placed[..]
-            && last.sequence == self.segment.sequence
-        {
-            // The last of several entries is written after the sync.
-            let mut synced = blocks.to_vec();
-            synced[usize::try_from(u64::from(last.offset) - at).unwrap_or(0)..].fill(0);
-            file.write_synced(at, &synced)?;
-            file.write_at(at, blocks)?;
-        } else if mutant::is_on(Mutant::SkipFsync) {
+        if mutant::is_on("skip-fsync") {
             file.write_at(at, blocks)?;
         } else {
             file.write_synced(at, blocks)?;

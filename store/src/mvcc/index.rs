@@ -12,7 +12,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use smallvec::SmallVec;
 
-use crate::mutant::{self, Mutant};
 use crate::mvcc::heads::{Heads, WIDTH, common_len};
 use crate::mvcc::range::Interval;
 use crate::record::Tip;
@@ -156,10 +155,7 @@ impl Index {
 
     /// Number of keys in an interval.
     pub fn count(&self, interval: &Interval<'_>) -> usize {
-        let past_end = |end| mutant::is_on(Mutant::RangePastEnd) && self.get(end).is_some();
-        let end = interval
-            .end
-            .map_or(self.len, |end| self.rank(end) + usize::from(past_end(end)));
+        let end = interval.end.map_or(self.len, |end| self.rank(end));
         end.saturating_sub(self.rank(interval.start))
     }
 

@@ -14,7 +14,6 @@ use crate::answer::Refusal;
 use crate::engine::{Family, StateEngine, Step};
 use crate::error::StoreError;
 use crate::layout::{self, Op};
-use crate::mutant::{self, Mutant};
 use crate::record::{Record, Tip};
 use crate::retained::Retained;
 
@@ -249,8 +248,7 @@ pub(crate) fn range(
             current: source.revision,
         }));
     }
-    let oldest = source.compact_revision - i64::from(mutant::is_on(Mutant::CompactedOffByOne));
-    if asked > 0 && asked < oldest {
+    if asked > 0 && asked < source.compact_revision {
         let compacted = source.compact_revision;
         return Ok(Err(Refusal::Compacted {
             requested: asked,
@@ -353,12 +351,7 @@ fn newest(source: &Source<'_>, wish: &Wish<'_>, visit: &mut dyn FnMut(&Record)) 
             break;
         }
     }
-    let counted = if mutant::is_on(Mutant::CountWithLimit) {
-        count.min(wish.limit)
-    } else {
-        count
-    };
-    totals(counted, count > wish.limit)
+    totals(count, count > wish.limit)
 }
 
 /// Evaluates a range at a revision that only the engine shows.

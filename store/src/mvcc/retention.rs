@@ -1,7 +1,6 @@
 //! Which versions compaction gives up: what an engine may drop of a key when it rewrites some of its versions.
 
-use crate::layout::{self, Op};
-use crate::mutant::{self, Mutant};
+use crate::layout;
 
 /// Goes over items of family `kv` in their order, newest version of a key first, and decides about each.
 ///
@@ -28,7 +27,7 @@ impl Retention {
     }
 
     /// Whether an item stays. An item that cannot be understood stays, so that its next reader reports it.
-    pub(crate) fn keeps(&mut self, stored_key: &[u8], stored: &[u8]) -> bool {
+    pub(crate) fn keeps(&mut self, stored_key: &[u8]) -> bool {
         let Ok(found) = layout::split_kv_key(stored_key) else {
             return true;
         };
@@ -49,9 +48,6 @@ impl Retention {
             return revision == self.horizon;
         }
         self.in_force = Some(revision);
-        if mutant::is_on(Mutant::DropTombstone) && revision < self.horizon {
-            return !matches!(layout::kv_op(stored), Ok(Op::Delete));
-        }
         true
     }
 }
@@ -59,6 +55,7 @@ impl Retention {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::layout::Op;
     use crate::record::{Fields, Record};
 
     type Item = (Vec<u8>, Vec<u8>);
@@ -97,7 +94,7 @@ mod tests {
     fn kept(horizon: i64, items: &[Item]) -> Vec<usize> {
         assert!(items.is_sorted_by(|left, right| left.0 < right.0));
         let mut retention = Retention::new(horizon);
-        let mut keeps = |place: &usize| retention.keeps(&items[*place].0, &items[*place].1);
+        let mut keeps = |place: &usize| retention.keeps(&items[*place].0);
         (0..items.len()).filter(|place| keeps(place)).collect()
     }
 

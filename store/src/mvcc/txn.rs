@@ -19,7 +19,6 @@ use crate::answer::Refusal;
 use crate::engine::Step;
 use crate::error::StoreError;
 use crate::layout;
-use crate::mutant::{self, Mutant};
 use crate::record::{Record, Tags, Tip};
 
 /// The branch that the compares chose, nested transactions included.
@@ -188,14 +187,6 @@ pub(super) fn choose<'r>(
     source: &Source<'_>,
     request: &'r TxnRequest,
 ) -> Result<Path<'r>, StoreError> {
-    choose_at(source, request, false)
-}
-
-fn choose_at<'r>(
-    source: &Source<'_>,
-    request: &'r TxnRequest,
-    is_nested: bool,
-) -> Result<Path<'r>, StoreError> {
     let mut succeeded = true;
     for compare in &request.compare {
         if !holds(source, compare)? {
@@ -203,8 +194,7 @@ fn choose_at<'r>(
             break;
         }
     }
-    let takes_other = is_nested && mutant::is_on(Mutant::WrongNestedBranch);
-    let ops = if succeeded != takes_other {
+    let ops = if succeeded {
         &request.success
     } else {
         &request.failure
@@ -214,7 +204,7 @@ fn choose_at<'r>(
             Some(Request::RequestRange(request)) => PathStep::Range(request),
             Some(Request::RequestPut(request)) => PathStep::Put(request),
             Some(Request::RequestDeleteRange(request)) => PathStep::DeleteRange(request),
-            Some(Request::RequestTxn(request)) => PathStep::Txn(choose_at(source, request, true)?),
+            Some(Request::RequestTxn(request)) => PathStep::Txn(choose(source, request)?),
             None => PathStep::Nothing,
         })
     };

@@ -20,7 +20,6 @@ use crate::layout::{self, AuthItem, Op, Stamp};
 use crate::leases::{LeaseChange, Leases};
 use crate::level;
 use crate::members::Members;
-use crate::mutant::{self, Mutant};
 use crate::record::{Fields, Record, Tags, Tip};
 
 /// Evaluates commands one after the other; each sees what those before it did.
@@ -84,11 +83,7 @@ impl Writer<'_> {
 
     pub(crate) fn source(&self) -> Source<'_> {
         Source {
-            index: if mutant::is_on(Mutant::OverlayForgotten) {
-                self.twin.published()
-            } else {
-                self.twin.working()
-            },
+            index: self.twin.working(),
             revision: self.revision,
             compact_revision: self.compact_revision,
             engine: self.engine,
@@ -273,10 +268,8 @@ impl Writer<'_> {
             formers.push(Some(former.clone()));
         }
         let record = Record::tombstone(self.scratch, key, self.revision + 1);
-        if !mutant::is_on(Mutant::IndexDiskDisagree) {
-            self.batch
-                .delete(Family::Tip, |out| out.extend_from_slice(key));
-        }
+        self.batch
+            .delete(Family::Tip, |out| out.extend_from_slice(key));
         self.leases.moved(key, former.tags().lease, 0);
         let sub = sub(self.changes.len());
         let stamp = Stamp {

@@ -1,0 +1,48 @@
+#!/usr/bin/env bash
+# Turns on each mutant (see store/src/mutant.rs) in turn. Its test must fail, and for the expected reason.
+#
+# usage: jepsen/mutants.sh [NAME..]
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+cluster=many_nodes::nothing_promised_is_broken_in_a_cluster
+node=one_node::nothing_promised_is_broken_in_a_thousand_crashes
+watch=watch::random::every_watcher
+
+# name, test target, test, a regular expression for the failure
+mutants="
+skip-fsync            simulation $node    was visible before
+left-unsynced         simulation $node    was visible before
+purge-before-flush    simulation $node    the log begins after entry
+vote-forgotten        simulation $cluster voted for .* and started again|went back from term|has two leaders
+ack-before-sync       simulation $cluster acknowledged .* and started again
+leader-restored       simulation $cluster but another member applied
+quorum-loss-unnoticed simulation $cluster a majority is connected, but
+unknown-said-refused  simulation $cluster refused
+read-unconfirmed      simulation $cluster was known before
+read-locally          simulation $cluster was known before
+read-before-apply     simulation $cluster was known before
+renewal-unconfirmed   simulation many_nodes::a_leader_that_stood_still said that lease .* lives until
+revision-skipped      etcd       $watch   events are missing
+events-repeated       etcd       $watch   came twice
+overflow-lost         etcd       $watch   events are missing|before all events were told
+"
+
+cargo_test() { cargo test --workspace --locked --features holdfast-store/mutants "$@"; }
+cargo_test --no-run --test simulation --test etcd
+logs=target/mutants
+mkdir -p "$logs"
+status=0
+while read -r name target test reason; do
+  [ -n "$name" ] && [[ $# = 0 || " $* " = *" $name "* ]] || continue
+  if HOLDFAST_MUTANT=$name RUST_BACKTRACE=0 cargo_test --test "$target" "$test" -- --nocapture >"$logs/$name.log" 2>&1 </dev/null; then
+    echo "SURVIVED      $name: $test passes"
+    status=1
+  elif grep -qE "$reason" "$logs/$name.log"; then
+    echo "caught        $name"
+  else
+    echo "OTHER FAILURE $name: expected /$reason/, see $logs/$name.log"
+    status=1
+  fi
+done <<<"$mutants"
+exit "$status"
