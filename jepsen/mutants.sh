@@ -9,16 +9,16 @@ cluster=many_nodes::nothing_promised_is_broken_in_a_cluster
 node=one_node::nothing_promised_is_broken_in_a_thousand_crashes
 watch=watch::random::every_watcher
 
-# name, test target, test, a regular expression for the failure
+# name, test target, test, a regular expression for the failure. (Members that forget their votes are quarantined by the others.)
 mutants="
-skip-fsync            simulation $node    was visible before
+skip-fsync            simulation $node    was visible before|This part was synced
 left-unsynced         simulation $node    was visible before
 purge-before-flush    simulation $node    the log begins after entry
-vote-forgotten        simulation $cluster voted for .* and started again|went back from term|has two leaders
+vote-forgotten        simulation $cluster voted for .* and started again|went back from term|has two leaders|only 0 members of [0-2] accept writes
 ack-before-sync       simulation $cluster acknowledged .* and started again
-leader-restored       simulation $cluster but another member applied
+leader-restored       simulation $cluster but another member applied|were known before it started
 quorum-loss-unnoticed simulation $cluster a majority is connected, but
-unknown-said-refused  simulation $cluster refused
+unknown-said-refused  simulation $cluster which no operation asked for
 read-unconfirmed      simulation $cluster was known before
 read-locally          simulation $cluster was known before
 read-before-apply     simulation $cluster was known before
