@@ -32,6 +32,8 @@ pub(crate) struct Connectivity {
 
 #[derive(Default)]
 struct State {
+    /// The Raft term of the last round.
+    term: u64,
     /// The leader to which forwarding broke last, and when it did the last two times.
     forward_failures: (u64, [Option<Duration>; 2]),
     /// What this member reports; 0 for none.
@@ -47,6 +49,7 @@ struct State {
 /// The outcome of one round of handshakes, and Raft's state after it.
 pub(super) struct Round {
     pub(super) own: u64,
+    pub(super) term: u64,
     pub(super) leader: Option<u64>,
     pub(super) voters: BTreeSet<u64>,
     /// The members that responded, each with the leader that it reports.
@@ -92,6 +95,10 @@ impl Connectivity {
     pub(super) fn update(&self, round: &Round) {
         let now = self.clock.now();
         let mut state = self.state.lock();
+        if state.term != round.term {
+            // Streams break when a leader dies. That says nothing about the same member once it leads again.
+            (state.term, state.forward_failures) = (round.term, Default::default());
+        }
         state.unreachable_leader = state.leader_to_report(round, now).unwrap_or(0);
         let is_stalled =
             round.uncommitted_after.is_some() && round.uncommitted_after == state.stalled_at;
@@ -141,5 +148,43 @@ impl State {
 impl Round {
     fn is_majority(&self, count: usize) -> bool {
         2 * count > self.voters.len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct Stopped;
+
+    impl Clock for Stopped {
+        fn now(&self) -> Duration {
+            Duration::ZERO
+        }
+
+        fn wall_ms(&self) -> u64 {
+            0
+        }
+    }
+
+    #[test]
+    fn forwarding_failures_count_only_in_their_own_term() {
+        let follower = Connectivity::new(Arc::new(Stopped), Duration::from_secs(1));
+        let reported_in = |term| {
+            follower.update(&Round {
+                own: 2,
+                term,
+                leader: Some(1),
+                voters: [1, 2, 3].into(),
+                responses: [(1, 0), (3, 0)].into(),
+                uncommitted_after: None,
+            });
+            follower.unreachable_leader()
+        };
+        assert_eq!(reported_in(2), 0);
+        follower.forward_failed(1);
+        follower.forward_failed(1);
+        assert_eq!(reported_in(2), 1);
+        assert_eq!(reported_in(4), 0);
     }
 }

@@ -66,6 +66,7 @@ fn round<R: AsyncRuntime>(raft: &RaftOf<R>, core: &Core, responses: BTreeMap<u64
     let committed = metrics.local_committed.as_ref().map_or(0, |id| id.index);
     Round {
         own: core.member_id,
+        term: metrics.current_term,
         leader: core.leader(),
         voters: metrics.membership_config.voter_ids().collect(),
         responses,
