@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs etcd's end-to-end tests. Then, with new seeds each time and until the time is over: all tests, a real Kubernetes
-# control plane whose members are killed, and real faults under our checkers and those of etcd's robustness suite.
+# With new seeds each time and until the time is over: all tests, a real Kubernetes control plane whose members are
+# killed, and real faults under our checkers and those of etcd's robustness suite.
 # In the end it shows how to repeat each case that failed, and fails if there is one.
 #
 # usage: jepsen/explore.sh MINUTES
@@ -34,7 +34,6 @@ note() {
     test != "" && match($0, /SEED=[0-9]+/) { seed = substr($0, RSTART, RLENGTH) " " }
     # A process that was killed names no test.
     /^error: test failed, to rerun pass / && !here { tell("cargo test --workspace --locked " target) }
-    /^--- FAIL: Test/ { tell("make etcd-e2e RUN=" $3) }
     /^once more: / { sub(/^once more: /, ""); tell($0) }
     END { if (!told) print "(see " FILENAME ")" }
   ' "$1" | tee -a "$failed"
@@ -57,12 +56,9 @@ try() {
 # What does not compile would fail again and again.
 cargo test --workspace --locked --no-run
 trap 'finish $?' EXIT
-try doc make --no-print-directory doc
-try etcd-e2e make --no-print-directory etcd-e2e
 while [ "$(date +%s)" -lt "$end" ]; do
   seed=$(date +%s)
-  try "$seed-tests" env EXPLORE=1 cargo test --workspace --locked --no-fail-fast
-  try "$seed-kubernetes" cargo test --workspace --locked --test cluster --test api -- --ignored kubernetes:: control_plane::
-  try "$seed-faults" make --no-print-directory faults FAULT_MINUTES=10 FAULT_SEED="$seed"
-  try "$seed-robustness" target/debug/jepsen robustness --binary target/debug/holdfast --minutes 5 --seed "$seed"
+  try "$seed-tests" env EXPLORE=1 SEEDS=300 cargo test --workspace --locked --no-fail-fast --lib --test '*'
+  try "$seed-kubernetes" .ci/test-long.sh control-plane
+  try "$seed-faults" env MINUTES=10 SEED="$seed" .ci/test-long.sh faults robustness
 done

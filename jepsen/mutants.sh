@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # Turns on each mutant (see store/src/mutant.rs) in turn. Its test must fail, and for the expected reason.
 #
-# usage: jepsen/mutants.sh [NAME..]
+# usage: make test-long PARTS=mutants [ONLY="NAME.."]
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 cluster=many_nodes::nothing_promised_is_broken_in_a_cluster
 node=one_node::nothing_promised_is_broken_in_a_thousand_crashes
-watch=watch::random::every_watcher
+watch=random::every_watcher
 
 # name, test target, test, a regular expression for the failure. (Members that forget their votes are quarantined by the others.)
 mutants="
@@ -23,13 +23,15 @@ read-unconfirmed      simulation $cluster was known before
 read-locally          simulation $cluster was known before
 read-before-apply     simulation $cluster was known before
 renewal-unconfirmed   simulation many_nodes::a_leader_that_stood_still said that lease .* lives until
-revision-skipped      etcd       $watch   events are missing
-events-repeated       etcd       $watch   came twice
-overflow-lost         etcd       $watch   events are missing|before all events were told
+revision-skipped      watch      $watch   events are missing
+events-repeated       watch      $watch   came twice
+overflow-lost         watch      $watch   events are missing|before all events were told
 "
 
+# Some mutants need a rare combination of faults.
+export SEEDS=300
 cargo_test() { cargo test --workspace --locked --features holdfast-store/mutants "$@"; }
-cargo_test --no-run --test simulation --test etcd
+cargo_test --no-run --test simulation --test watch
 logs=target/mutants
 mkdir -p "$logs"
 status=0

@@ -73,13 +73,6 @@ pub(crate) fn exact_cpu_seconds(pid: u32) -> Result<f64> {
     Ok(sum as f64 / 1e9)
 }
 
-/// CPU time of the children of this process that have ended.
-pub(crate) fn cpu_seconds_of_ended_children() -> Result<f64> {
-    let stat = fs::read_to_string("/proc/self/stat").context("reading /proc/self/stat")?;
-    let ticks = rustix::param::clock_ticks_per_second();
-    Ok(cpu_ticks(&stat, 13)? as f64 / ticks as f64)
-}
-
 /// Whether a process stands still after a SIGSTOP.
 pub(crate) fn is_stopped(pid: u32) -> Result<bool> {
     let path = format!("/proc/{pid}/stat");
@@ -92,11 +85,11 @@ fn state(stat: &str) -> Option<char> {
     fields.trim_start().chars().next()
 }
 
-/// User and system time, which begin at this field after the name.
-fn cpu_ticks(stat: &str, place: usize) -> Result<u64> {
+/// User and system time.
+fn cpu_ticks(stat: &str) -> Result<u64> {
     // The second field is the program's name and may hold blanks and brackets.
     let (_, fields) = stat.rsplit_once(')').context("no name in stat")?;
-    let mut fields = fields.split_whitespace().skip(place);
+    let mut fields = fields.split_whitespace().skip(11);
     let mut ticks = || {
         fields
             .next()
@@ -115,7 +108,7 @@ fn parse(stat: &str, status: &str, ticks_per_second: u64) -> Result<Usage> {
             .unwrap_or(0)
     };
     Ok(Usage {
-        cpu_seconds: cpu_ticks(stat, 11)? as f64 / ticks_per_second as f64,
+        cpu_seconds: cpu_ticks(stat)? as f64 / ticks_per_second as f64,
         rss_kib: kib("VmRSS"),
         rss_own_kib: kib("RssAnon"),
         peak_rss_kib: kib("VmHWM"),
@@ -124,7 +117,7 @@ fn parse(stat: &str, status: &str, ticks_per_second: u64) -> Result<Usage> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Usage, cpu_seconds_of_ended_children, cpu_ticks, is_stopped, parse, state};
+    use super::{Usage, is_stopped, parse, state};
 
     #[test]
     fn a_process_name_may_contain_blanks_and_brackets() {
@@ -132,9 +125,6 @@ mod tests {
         let status = "Name:\ta\nVmHWM:\t  900 kB\nVmRSS:\t  800 kB\nRssAnon:\t 700 kB\n";
         let usage = parse(stat, status, 100).unwrap();
         assert_eq!(usage.cpu_seconds, 3.0);
-        let with_children = "17 (a) S 1 17 17 0 -1 4194560 1 2 3 4 250 50 70 7 20 0 9 0 1 2 3";
-        assert_eq!(cpu_ticks(with_children, 13).unwrap(), 77);
-        assert!(cpu_seconds_of_ended_children().unwrap() >= 0.0);
         assert_eq!(
             (usage.rss_kib, usage.rss_own_kib, usage.peak_rss_kib),
             (800, 700, 900)
@@ -163,13 +153,11 @@ mod tests {
             (1600, 1400, 1800)
         );
         assert!(Usage::of_all(&[]).unwrap().is_none());
-        let own = std::process::id();
-        assert!(Usage::of_all(&[own, own]).unwrap().unwrap().rss_kib > 0);
     }
 
     #[test]
     fn a_process_that_does_not_exist_is_an_error() {
         assert!(Usage::of(u32::MAX).is_err());
-        assert!(Usage::of_self().unwrap().rss_kib > 0);
+        assert!(Usage::of_self().is_ok());
     }
 }

@@ -1,71 +1,64 @@
-//! The generator against the echo server, for a fraction of a second: counts and outcomes, never times.
+//! Short runs of the subcommands against Holdfast. They check counts and outcomes, never timing or memory.
 #![allow(clippy::unwrap_used, reason = "a test ends where it fails")]
 
-use std::io::{BufRead as _, BufReader};
-use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::io::{BufRead as _, BufReader, Read as _};
+use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
+use testkit::{Node, free_port};
 
 const BENCH: &str = env!("CARGO_BIN_EXE_holdfast-bench");
 
-/// An echo server that ends with its test.
-struct Echo {
-    child: Child,
-    address: String,
+fn bench(line: &str) -> Command {
+    let mut command = Command::new(BENCH);
+    command.args(line.split(' '));
+    command
 }
 
-impl Echo {
-    fn start() -> Echo {
-        let mut child = Command::new(BENCH)
-            .arg("echo")
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let mut line = String::new();
-        BufReader::new(child.stdout.take().unwrap())
-            .read_line(&mut line)
-            .unwrap();
-        let address = line
-            .trim()
-            .strip_prefix("listening on ")
-            .unwrap()
-            .to_owned();
-        Echo { child, address }
-    }
-
-    fn load(&self, options: &[&str]) -> Output {
-        Command::new(BENCH)
-            .args([
-                "load",
-                "--seconds=0.2",
-                "--warm-up=0",
-                "--endpoints",
-                &self.address,
-            ])
-            .arg(format!("--pid={}", self.child.id()))
-            .args(options)
-            .output()
-            .unwrap()
-    }
+fn json(output: &Output) -> Value {
+    assert!(output.status.success(), "{}", stderr(output));
+    serde_json::from_slice(&output.stdout).unwrap()
 }
 
-impl Drop for Echo {
-    fn drop(&mut self) {
-        self.child.kill().unwrap();
-        self.child.wait().unwrap();
-    }
+fn stderr(output: &Output) -> String {
+    String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-fn error(output: &Output) -> String {
-    assert!(!output.status.success());
-    String::from_utf8(output.stderr.clone()).unwrap()
+/// Runs a subcommand that starts its own servers, and returns the runs of its report.
+fn local_runs(line: &str) -> Vec<Value> {
+    let directory = tempfile::tempdir().unwrap();
+    let mut command = bench(line);
+    command.arg("--holdfast").arg(testkit::holdfast());
+    command.arg("--data-dir").arg(directory.path());
+    let report = json(&command.arg("--json=-").output().unwrap());
+    report["runs"].as_array().unwrap().clone()
 }
 
 #[test]
-fn every_unary_work_runs_and_reports_its_results() {
-    let echo = Echo::start();
-    for work in [
+fn load_runs_every_unary_workload_and_checks_the_responses() {
+    let [url, peer] = [(); 2].map(|()| format!("http://127.0.0.1:{}", free_port()));
+    let directory = tempfile::tempdir().unwrap();
+    let mut node = Node::single(
+        &testkit::holdfast(),
+        &directory.path().join("data"),
+        [&url, &peer],
+        &[] as &[&str],
+    );
+    let run = |line: &str| bench(line).args(["--endpoints", &url]).output().unwrap();
+    node.wait_until(|| run("get --dry-run").status.success());
+
+    let fill = json(&run("load --workload=fill --keys=123"));
+    assert_eq!(fill["operations"], 123);
+
+    // There are more clients than operations, so a slow server cannot make the generator skip any.
+    let short = format!(
+        "--seconds=0.5 --warm-up=0 --rate=20 --connections=2 --in-flight=8 --threads=2 --pid={}",
+        node.pid()
+    );
+    let load = |workload: &str, keys: u32| {
+        run(&format!("load --workload={workload} --keys={keys} {short}"))
+    };
+    for workload in [
         "put",
         "put-lone",
         "create",
@@ -75,143 +68,116 @@ fn every_unary_work_runs_and_reports_its_results() {
         "list-500",
         "list-10000",
     ] {
-        // Large answers take longer while all the other tests run.
-        let seconds = if work == "list-10000" { 2.0 } else { 0.2 };
-        let output = echo.load(&[
-            "--work",
-            work,
-            "--threads=2",
-            &format!("--seconds={seconds}"),
-        ]);
-        assert!(
-            output.status.success(),
-            "{work}: {}",
-            String::from_utf8_lossy(&output.stderr)
-        );
-        let outcome: Value = serde_json::from_slice(&output.stdout).unwrap();
-        assert_eq!(outcome["work"], work);
-        let operations = outcome["operations"].as_f64().unwrap();
-        assert!(operations > 0.0, "{work}");
-        assert_eq!(outcome["per_second"], operations / seconds, "{work}");
-        let latency = |name: &str| outcome["latency"][name].as_f64().unwrap();
-        assert!(
-            0.0 < latency("p50_us") && latency("p50_us") <= latency("p99_us"),
-            "{work}"
-        );
-        assert!(latency("p99_us") <= latency("max_us"), "{work}");
-        assert!(outcome["server"]["rss_kib"].as_u64().unwrap() > 0, "{work}");
-        assert!(outcome["server_cpu_us"].is_f64(), "{work}");
+        let outcome = json(&load(workload, 100));
+        assert_eq!(outcome["work"], workload);
+        assert!(outcome["latency"]["p99_us"].is_f64(), "{outcome}");
+        assert!(outcome["server_cpu_us"].is_f64(), "{outcome}");
     }
-}
 
-#[test]
-fn a_fill_writes_every_key_once() {
-    let echo = Echo::start();
-    let output = echo.load(&["--work=fill", "--keys=1234"]);
-    let outcome: Value = serde_json::from_slice(&output.stdout).unwrap();
-    assert_eq!(
-        (&outcome["operations"], &outcome["keys"]),
-        (&1234.into(), &1234.into())
-    );
-}
-
-#[test]
-fn a_wrong_number_of_keys_in_an_answer_fails_the_run() {
-    let echo = Echo::start();
-    // The echo server always lists 500 and 10,000 keys.
-    let page = error(&echo.load(&["--work=list-500", "--keys=700"]));
-    assert!(
-        page.contains("a page after 500 keys has 500 keys, not 200"),
-        "{page}"
-    );
-    let list = error(&echo.load(&["--work=list-10000", "--keys=9999"]));
-    assert!(list.contains("a list found 10000 keys, not 9999"), "{list}");
-}
-
-#[test]
-fn an_error_status_fails_the_run_with_its_text() {
-    let echo = Echo::start();
-    // The echo server has no Watch service.
-    let watch = error(&echo.load(&["--work=watch"]));
-    assert!(watch.contains("gRPC status 12"), "{watch}");
-}
-
-#[test]
-fn the_error_names_a_server_that_cannot_be_reached() {
-    let output = Command::new(BENCH)
-        .args(["load", "--work=put", "--endpoints=127.0.0.1:1"])
-        .output()
-        .unwrap();
-    assert!(error(&output).contains("connecting to 127.0.0.1:1"));
-    assert_eq!(output.status.code(), Some(1));
-}
-
-#[test]
-fn a_wrong_command_line_exits_with_2_and_names_the_fault() {
-    for (words, fault) in [
-        (vec!["load", "--work=puts"], "`puts` is not a work"),
-        (vec!["load"], "--work is needed"),
-        (vec!["compare", "--fast"], "--fast is not known"),
-        (vec!["compare", "--api", "--tls"], "--tls: not with --api"),
-        (
-            vec!["control-plane", "--size=small"],
-            "neither usual nor large",
-        ),
-        (vec!["lode"], "there is no command `lode`"),
-        (vec!["put", "--cacart=x"], "--cacart is not known"),
+    // The keys of the runs above are still there.
+    for (workload, message) in [
+        ("list-500", "a page after 0 keys has 100 keys, not 99"),
+        ("list-10000", "a list found 100 keys, not 99"),
     ] {
-        let output = Command::new(BENCH).args(&words).output().unwrap();
-        assert_eq!(output.status.code(), Some(2), "{words:?}");
-        assert!(error(&output).contains(fault), "{words:?}");
+        let output = load(workload, 99);
+        assert_eq!(output.status.code(), Some(1));
+        assert!(stderr(&output).contains(message), "{}", stderr(&output));
+    }
+
+    let oversized = run("load --workload=fill --keys=1 --value-size=1800000");
+    assert!(
+        stderr(&oversized).contains("gRPC status 3"),
+        "{}",
+        stderr(&oversized)
+    );
+}
+
+#[test]
+fn compare_runs_with_tls_and_authentication() {
+    let runs =
+        local_runs("compare --quick --tls --auth --servers=holdfast --workloads=watch-paced");
+    assert_eq!(runs.len(), 1);
+    assert_eq!(runs[0]["work"], "watch-paced");
+}
+
+#[test]
+fn isolation_reports_the_baseline_and_every_scenario() {
+    let rows = local_runs("isolation --quick");
+    assert_eq!((rows.len(), &rows[0]["row"]), (9, &"baseline".into()));
+    for row in rows {
+        assert!(
+            row["values"].as_array().unwrap().iter().all(Value::is_f64),
+            "{row}"
+        );
     }
 }
 
 #[test]
-fn the_help_tells_commands_for_a_cluster_from_those_that_start_servers() {
-    let help = |words: &[&str]| {
-        let output = Command::new(BENCH).args(words).output().unwrap();
-        assert!(output.status.success(), "{words:?}");
-        String::from_utf8(output.stdout).unwrap()
-    };
-    let overview = help(&["--help"]);
-    let [yours, put, started, compare] = [
-        "a cluster that is there",
-        "  put ",
-        "servers that are started",
-        "  compare ",
-    ]
-    .map(|words| {
-        overview
-            .find(words)
-            .unwrap_or_else(|| panic!("{words}: {overview}"))
-    });
-    assert!(
-        yours < put && put < started && started < compare,
-        "{overview}"
-    );
-    assert!(help(&["help", "fanout"]).contains("--watchers N,N,.."));
-    assert!(help(&["lease", "--help"]).contains("--cacert FILE"));
+fn errors_name_their_cause_and_usage_errors_exit_with_2() {
+    for (line, status, message) in [
+        (
+            "load --workload=put --endpoints=127.0.0.1:1",
+            1,
+            "connecting to 127.0.0.1:1",
+        ),
+        ("compare --servers=etcd", 1, "`.ci/tools.sh etcd`"),
+        ("load --workload=puts", 2, "invalid value 'puts'"),
+        (
+            "load --workload=put --watchers=3",
+            2,
+            "only apply to watch workloads",
+        ),
+        (
+            "compare --api --workloads=put",
+            2,
+            "`put` is not one of create",
+        ),
+        (
+            "compare --servers=etcd --holdfast=x",
+            2,
+            "--holdfast does not apply",
+        ),
+        ("fanout --dry-run", 2, "require --endpoints"),
+        (
+            "scale --parts=count --minutes=1",
+            2,
+            "only apply to churn and steady",
+        ),
+    ] {
+        let mut command = bench(line);
+        let output = command
+            .env_clear()
+            .env("HOME", "/nonexistent")
+            .output()
+            .unwrap();
+        assert_eq!(output.status.code(), Some(status), "{line}");
+        assert!(
+            stderr(&output).contains(message),
+            "{line}: {}",
+            stderr(&output)
+        );
+    }
 }
 
 #[test]
 fn a_guarded_child_ends_when_its_parent_is_killed() {
-    // A shell plays the parent. Its child also holds the pipe, so the output ends only when the child does.
-    let script = format!("{BENCH} guarded $$ /bin/sh -c 'echo up; exec sleep 60' & wait");
+    // A shell is the parent. Its child blocks until standard input is closed.
+    let script = format!(
+        "exec 3<&0; {BENCH} guarded $$ /bin/sh -c 'echo up; read line; echo survived' <&3 & wait"
+    );
     let mut parent = Command::new("/bin/sh")
         .args(["-c", &script])
+        .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
+    let stdin = parent.stdin.take();
     let mut stdout = BufReader::new(parent.stdout.take().unwrap());
-    let mut line = String::new();
-    stdout.read_line(&mut line).unwrap();
-    assert_eq!(line, "up\n");
-    let begin = Instant::now();
+    let mut output = String::new();
+    stdout.read_line(&mut output).unwrap();
     parent.kill().unwrap();
     parent.wait().unwrap();
-    assert_eq!(stdout.read_line(&mut line).unwrap(), 0);
-    assert!(
-        begin.elapsed() < Duration::from_secs(30),
-        "the child lived on"
-    );
+    drop(stdin);
+    stdout.read_to_string(&mut output).unwrap();
+    assert_eq!(output, "up\n");
 }

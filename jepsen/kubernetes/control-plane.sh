@@ -7,7 +7,7 @@ set -euo pipefail
 folder=$(realpath -m "${FOLDER:-holdfast-kubernetes}")
 base_port=${BASE_PORT:-2379}
 api_port=${API_PORT:-6443}
-holdfast=$(realpath "${BINARY:-$(dirname "$0")/../../target/release/holdfast}")
+holdfast=$(realpath "${BINARY:-$(dirname "$0")/../../target/quick/holdfast}")
 # `holdfast dev --tls` makes these certificates, for itself and for a Kubernetes API.
 pki=$folder/pki
 config=$folder/admin.kubeconfig

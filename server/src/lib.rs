@@ -6,9 +6,6 @@
 pub mod admission;
 pub mod api_marker;
 pub mod auto_compact;
-#[cfg(test)]
-#[path = "../tests/node/certificates.rs"]
-mod certificates;
 pub mod channel;
 mod clock_pace;
 pub mod commands;
@@ -18,9 +15,6 @@ pub mod databases;
 pub mod disk_space;
 pub mod etcd;
 pub mod exec;
-#[cfg(test)]
-#[path = "../../store/tests/fuzz/mod.rs"]
-mod fuzz;
 pub mod http;
 pub mod identity;
 mod jwt;

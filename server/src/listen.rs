@@ -585,9 +585,9 @@ mod tests {
     use std::net::{Ipv4Addr, TcpStream};
 
     use super::*;
-    use crate::certificates::Authority;
     use crate::shard::Shards;
     use crate::tls::{Identity, Settings};
+    use testkit::certificates::Authority;
 
     /// Tells by the status whether the connection uses TLS.
     struct Teller;
@@ -701,12 +701,8 @@ mod tests {
             tls.connect("127.0.0.1", stream).await
         });
         let taken = || runtime.block_on(listeners.places.empty(Duration::ZERO));
-        let since = Instant::now();
         // The listener holds one place for the next connection.
-        while taken() > 1 {
-            assert!(since.elapsed() < Duration::from_secs(10), "{}", taken());
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        testkit::eventually("the silent client to be disconnected", || taken() <= 1);
         shards.stop();
     }
 

@@ -12,9 +12,6 @@
     reason = "the numbers of tests are small"
 )]
 
-#[path = "../../store/tests/fuzz/mod.rs"]
-mod fuzz;
-
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -47,7 +44,7 @@ use server::watch::{self, Hub};
 use store::engine::memory::MemoryEngine;
 use store::{BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Machine, Payload};
 
-use crate::fuzz::{fuzz, write_corpus};
+use testkit::fuzz::{fuzz, write_corpus};
 
 /// Cases for each decoder that is quick.
 const CASES: u64 = 50_000;

@@ -1,13 +1,15 @@
 //! Where state is kept as bytes: an ordered map per family, atomic batches, and nothing durable before a flush.
 
 pub mod memory;
+#[cfg(not(feature = "rocksdb"))]
+pub mod no_rocks;
 pub mod place;
 #[cfg(feature = "rocksdb")]
 pub mod rocks;
-#[cfg(not(feature = "rocksdb"))]
-#[path = "engine/no_rocks.rs"]
-pub mod rocks;
 pub mod swap;
+
+#[cfg(not(feature = "rocksdb"))]
+pub use no_rocks as rocks;
 
 use std::fmt;
 use std::ops::Range;

@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use proto::etcd::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
 use tokio_rustls::rustls::ClientConfig;
 
-use crate::args::{Args, Misuse};
+use crate::cli::{CLUSTER_HEADING, UsageError};
 use crate::cluster::trust::Files;
 use crate::wire::{Control, Endpoint};
 
@@ -17,16 +17,66 @@ const DEFAULT_PORT: u16 = 2379;
 /// How long one of several addresses may take to accept a connection.
 const PATIENCE: Duration = Duration::from_secs(2);
 
+/// How to connect. The flags are etcdctl's, and fall back to its `ETCDCTL_*` variables.
+// Not clap's `env`: a variable would then conflict with the flags for local servers.
+#[derive(clap::Args, Default, PartialEq)]
+#[command(next_help_heading = CLUSTER_HEADING)]
+pub(crate) struct ConnectionArgs {
+    /// Comma-separated client URLs; connections are spread over them (env: ETCDCTL_ENDPOINTS)
+    #[arg(long, value_name = "URLS")]
+    endpoints: Option<String>,
+    /// CA bundle that verifies the servers' certificates (env: ETCDCTL_CACERT)
+    #[arg(long, value_name = "FILE")]
+    cacert: Option<String>,
+    /// Client certificate (env: ETCDCTL_CERT)
+    #[arg(long, value_name = "FILE")]
+    cert: Option<String>,
+    /// Private key of the client certificate (env: ETCDCTL_KEY)
+    #[arg(long, value_name = "FILE")]
+    key: Option<String>,
+    /// Authenticate as NAME or NAME:PASSWORD (env: ETCDCTL_USER)
+    #[arg(long)]
+    user: Option<String>,
+    /// Password, if --user has none (env: ETCDCTL_PASSWORD)
+    #[arg(long)]
+    password: Option<String>,
+    /// Accept any server certificate (env: ETCDCTL_INSECURE_SKIP_TLS_VERIFY)
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    insecure_skip_tls_verify: Option<bool>,
+    /// Process IDs of the servers, if they run on this machine; adds their CPU time to the results
+    #[arg(long, value_delimiter = ',')]
+    pub(crate) pid: Option<Vec<u32>>,
+}
+
+impl ConnectionArgs {
+    /// `--endpoints`, or else `ETCDCTL_ENDPOINTS`.
+    pub(crate) fn urls(&self) -> Option<String> {
+        or_env(self.endpoints.as_ref(), "ENDPOINTS")
+    }
+}
+
+/// The value of a flag, or else of its etcdctl variable. An empty value counts as unset.
+fn or_env(flag: Option<&impl ToString>, name: &str) -> Option<String> {
+    let variable = || std::env::var(format!("ETCDCTL_{name}")).ok();
+    let value = flag.map(ToString::to_string).or_else(variable);
+    value.filter(|value| !value.is_empty())
+}
+
 /// The endpoints that the flags name, else `ETCDCTL_ENDPOINTS`, else the usual port of this machine. With a user, they
 /// carry a token.
-pub(crate) fn endpoints(args: &Args) -> Result<Vec<Endpoint>> {
+pub(crate) fn endpoints(args: &ConnectionArgs) -> Result<Vec<Endpoint>> {
     let files = Files {
-        authority: args.or_etcdctl("cacert"),
-        certificate: args.or_etcdctl("cert"),
-        key: args.or_etcdctl("key"),
-        accept_any: args.or_etcdctl("insecure-skip-tls-verify").as_deref() == Some("true"),
+        authority: or_env(args.cacert.as_ref(), "CACERT"),
+        certificate: or_env(args.cert.as_ref(), "CERT"),
+        key: or_env(args.key.as_ref(), "KEY"),
+        accept_any: or_env(
+            args.insecure_skip_tls_verify.as_ref(),
+            "INSECURE_SKIP_TLS_VERIFY",
+        )
+        .as_deref()
+            == Some("true"),
     };
-    let urls = args.or_etcdctl("endpoints");
+    let urls = args.urls();
     let urls = urls.as_deref().unwrap_or(DEFAULT).split(',');
     let urls: Vec<Url<'_>> = urls.map(Url::read).collect::<Result<_>>()?;
     let uses_tls = |url: &Url<'_>| url.has_tls.unwrap_or(files.are_given());
@@ -49,20 +99,20 @@ pub(crate) fn endpoints(args: &Args) -> Result<Vec<Endpoint>> {
 }
 
 /// The token of the user that the flags name; none without a user, or if the cluster does not ask who somebody is.
-fn log_in(args: &Args, endpoint: Endpoint) -> Result<Option<&'static str>> {
-    let Some(user) = args.or_etcdctl("user") else {
+fn log_in(args: &ConnectionArgs, endpoint: Endpoint) -> Result<Option<&'static str>> {
+    let Some(user) = or_env(args.user.as_ref(), "USER") else {
         return Ok(None);
     };
     let (name, password) = match user.split_once(':') {
         Some((name, password)) => (name, Some(password.to_owned())),
-        None => (user.as_str(), args.or_etcdctl("password")),
+        None => (user.as_str(), or_env(args.password.as_ref(), "PASSWORD")),
     };
     if name.is_empty() {
-        return Err(Misuse("--user: the name before the colon is missing".to_owned()).into());
+        return Err(UsageError("--user: the name before the colon is missing".to_owned()).into());
     }
     let password = password.ok_or_else(|| {
         let ways = "--user name:password, --password or ETCDCTL_PASSWORD";
-        Misuse(format!(
+        UsageError(format!(
             "--user {name}: its password is missing; give it with {ways}"
         ))
     })?;
@@ -91,7 +141,7 @@ struct Url<'a> {
 impl<'a> Url<'a> {
     fn read(text: &'a str) -> Result<Url<'a>> {
         let text = text.trim();
-        let wrong = |fault: &str| Misuse(format!("--endpoints: `{text}` {fault}"));
+        let wrong = |fault: &str| UsageError(format!("--endpoints: `{text}` {fault}"));
         let (has_tls, rest) = match text.split_once("://") {
             Some(("https", rest)) => (Some(true), rest),
             Some(("http", rest)) => (Some(false), rest),

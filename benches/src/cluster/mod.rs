@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Error, Result, bail, ensure};
 use bytes::Bytes;
+use clap::builder::NonEmptyStringValueParser;
 use proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcd::etcdserverpb::request_op::Request as Op;
 use proto::etcd::etcdserverpb::response_op::Response as Answered;
@@ -17,33 +18,30 @@ use proto::etcd::etcdserverpb::{
     RequestOp, StatusRequest, StatusResponse, TxnRequest, TxnResponse,
 };
 
-use crate::args::{Args, Misuse};
-use crate::load::{self, unary::RANGE};
+use crate::cli::{self, CLUSTER_HEADING, UsageError};
+use crate::load::unary::RANGE;
 use crate::report::{count, number};
 use crate::stop;
 use crate::wire::{Control, Endpoint, range_of};
 
 use pulse::Pulse;
 
-pub(crate) use access::endpoints;
+pub(crate) use access::{ConnectionArgs, endpoints};
 
-/// Flags of all commands that use a cluster which is there already.
-pub(crate) const ACCESS: &str = "
-the cluster: these flags mean what they mean to etcdctl. What is not given comes from ETCDCTL_ENDPOINTS, ETCDCTL_CACERT and so on
-  --endpoints URL,URL,..      its members; connections go to each in turn (127.0.0.1:2379)
-  --cacert FILE               the authority that signs the servers' certificates
-  --cert FILE  --key FILE     the certificate that this client shows, and its key
-  --user NAME:PASSWORD        log in; the password may also be in --password
-  --password PASSWORD
-  --insecure-skip-tls-verify  accept any certificate
-  --pid PID,..                the servers' processes, if they are on this machine: adds their CPU time";
-
-/// Flags of those that leave it as it was.
-pub(crate) const SAFETY: &str = "
-what happens to it: this is said before anything begins
-  --prefix PREFIX     where all keys go; there may be none before, and there are none afterwards (/holdfast-bench/)
-  --patience S        stop as soon as a read of somebody else takes longer (1); 0 to go on whatever happens
-  --dry-run           only say it";
+/// Limits the impact on an existing cluster.
+#[derive(clap::Args, Default, PartialEq)]
+#[command(next_help_heading = CLUSTER_HEADING)]
+pub(crate) struct SafetyArgs {
+    /// Prefix of all keys; it must be unused, and the keys are deleted afterwards (default: /holdfast-bench/)
+    #[arg(long, value_parser = NonEmptyStringValueParser::new())]
+    prefix: Option<String>,
+    /// Abort if a probe read on a separate connection takes longer; 0 disables the probe (default: 1)
+    #[arg(long, value_name = "SECONDS", value_parser = cli::seconds)]
+    probe_timeout: Option<Duration>,
+    /// Only print the expected impact on the cluster
+    #[arg(long)]
+    dry_run: bool,
+}
 
 /// Keys that one request removes. The next one lets others in between.
 const REMOVED_AT_ONCE: i64 = 1_000;
@@ -107,20 +105,21 @@ pub(crate) struct Visit {
     pub(crate) about: String,
     status: StatusResponse,
     prefix: String,
-    patience: Duration,
+    probe_timeout: Duration,
     is_dry_run: bool,
 }
 
 impl Visit {
     /// Asks every member that the flags name how it is.
-    pub(crate) fn of(args: &Args) -> Result<Visit> {
-        let prefix = args.text("prefix").unwrap_or("/holdfast-bench/").to_owned();
-        if prefix.is_empty() {
-            return Err(Misuse("--prefix: it cannot be empty".to_owned()).into());
-        }
-        let patience = load::seconds(args, "patience")?.unwrap_or(Duration::from_secs(1));
+    pub(crate) fn of(connection: &ConnectionArgs, safety: &SafetyArgs) -> Result<Visit> {
+        let prefix = safety
+            .prefix
+            .as_deref()
+            .unwrap_or("/holdfast-bench/")
+            .to_owned();
+        let probe_timeout = safety.probe_timeout.unwrap_or(Duration::from_secs(1));
         let mut members = Vec::new();
-        let named = endpoints(args)?;
+        let named = endpoints(connection)?;
         for endpoint in &named {
             let status = status_of(*endpoint).with_context(|| {
                 let mut advice = match named.len() {
@@ -141,7 +140,7 @@ impl Visit {
         {
             let (first, other) = (members[0].0.url(), other.url());
             let text = format!("--endpoints: {first} and {other} belong to different clusters");
-            return Err(Misuse(text).into());
+            return Err(UsageError(text).into());
         }
         let leads = |status: &StatusResponse| {
             let own = status.header.as_ref().map(|header| header.member_id);
@@ -150,7 +149,7 @@ impl Visit {
         members.sort_by_key(|(_, status)| !leads(status));
         let endpoints: Vec<_> = members.iter().map(|(endpoint, _)| *endpoint).collect();
         let (_, status) = members.swap_remove(0);
-        let pids = args.values("pid")?;
+        let pids = connection.pid.clone();
         Ok(Visit {
             pids: pids.unwrap_or_else(|| processes(&endpoints)),
             about: format!(
@@ -166,8 +165,8 @@ impl Visit {
             endpoints,
             status,
             prefix,
-            patience,
-            is_dry_run: args.is_set("dry-run"),
+            probe_timeout,
+            is_dry_run: safety.dry_run,
         })
     }
 
@@ -195,8 +194,8 @@ impl Visit {
         }
         self.leave_on_signals()?;
         self.claim()?;
-        let pulse = (!self.patience.is_zero())
-            .then(|| Pulse::start(self.endpoints[0], &self.prefix, self.patience));
+        let pulse = (!self.probe_timeout.is_zero())
+            .then(|| Pulse::start(self.endpoints[0], &self.prefix, self.probe_timeout));
         let mut done = pulse.transpose().and_then(|_pulse| work());
         if let Err(error) = done {
             // Some writes may still be on their way.
@@ -254,17 +253,17 @@ impl Visit {
             }
             None => String::new(),
         };
-        let patience = match self.patience.as_secs_f64() {
+        let probe_timeout = match self.probe_timeout.as_secs_f64() {
             0.0 => String::new(),
-            patience => format!(
-                " It stops by itself when a read of somebody else takes longer than {patience} s."
+            probe_timeout => format!(
+                " It stops by itself when a read of somebody else takes longer than {probe_timeout} s."
             ),
         };
         format!(
             "{}; {} MiB of data.\n\
              This takes about {minutes:.1} minutes. It opens {} connections{watchers}. It writes up to {} revisions, so that \
              the database grows by up to {} MiB until its next compaction.{more} All keys (up to {}) are below {}, and are \
-             removed at the end, also after Ctrl-C.{leases}{patience}",
+             removed at the end, also after Ctrl-C.{leases}{probe_timeout}",
             self.about,
             number(self.status.db_size as f64 / MIB),
             cost.connections,
@@ -438,7 +437,7 @@ mod tests {
                 ..StatusResponse::default()
             },
             prefix: "/here/".to_owned(),
-            patience: Duration::from_secs(1),
+            probe_timeout: Duration::from_secs(1),
             is_dry_run: false,
         }
     }

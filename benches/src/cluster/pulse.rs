@@ -5,11 +5,12 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use rand::SeedableRng as _;
+use rand::rngs::SmallRng;
 use tokio::runtime::Builder;
 use tokio::time::timeout;
 
 use crate::load::unary::RANGE;
-use crate::random::Random;
 use crate::stop;
 use crate::wire::{self, Endpoint, Method, Request};
 
@@ -25,7 +26,7 @@ impl Pulse {
     /// Reads a key below `prefix`; no read may take longer than `limit`.
     pub(super) fn start(endpoint: Endpoint, prefix: &str, limit: Duration) -> Result<Pulse> {
         let method = Method::new(endpoint, RANGE)?;
-        let read = Request::get(prefix, false).fill(0, 0, &mut Random::new(0));
+        let read = Request::get(prefix, false).fill(0, 0, &mut SmallRng::seed_from_u64(0));
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let mut channel = runtime.block_on(wire::connect(endpoint))?;
         let (alive, dropped) = mpsc::channel();

@@ -5,13 +5,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
+use rand::SeedableRng as _;
+use rand::rngs::SmallRng;
 use serde::Serialize;
 
-use crate::histogram::{Histogram, Latency};
+use crate::latency::{Histogram, Latency};
 use crate::load::drive::{self, Link, Place, Schedule, Signals};
 use crate::load::pace::Pace;
 use crate::load::unary::nanoseconds;
-use crate::random::Random;
 use crate::wire::{Answer, Channel, Endpoint, Method};
 
 /// What to do and how often.
@@ -56,7 +57,7 @@ pub(crate) struct Flowed {
 }
 
 /// Makes the request of one operation, by its number.
-pub(crate) type Make = Box<dyn FnMut(u64, &mut Random) -> Bytes + Send>;
+pub(crate) type Make = Box<dyn FnMut(u64, &mut SmallRng) -> Bytes + Send>;
 
 /// Runs a flow; `beside` is called again and again on this thread, with the time since the start.
 pub(crate) fn run(
@@ -76,7 +77,7 @@ pub(crate) fn run(
     let stretch = flow.stretch;
     let worker = |place: Place, mut channel: Channel, signals: Signals| {
         let (histograms, pace, method) = (histograms.clone(), pace.clone(), method.clone());
-        let (mut make, mut random) = (make(), Random::new(place.worker as u64));
+        let (mut make, mut random) = (make(), SmallRng::seed_from_u64(place.worker as u64));
         async move {
             let schedule = signals.schedule().await?;
             while let Some(turn) = pace.turn(&signals, schedule).await {

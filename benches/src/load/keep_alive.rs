@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use proto::etcd::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest};
 
-use crate::histogram::Histogram;
+use crate::latency::Histogram;
 use crate::load::drive::{self, Place, Signals};
 use crate::load::pace::Pace;
 use crate::load::{Outcome, Plan, measure, outcome, share};

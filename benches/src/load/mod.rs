@@ -12,39 +12,71 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use clap::ValueEnum;
+use clap::builder::PossibleValue;
+use rand::SeedableRng as _;
+use rand::rngs::SmallRng;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Builder;
 
-use crate::args::{Args, Command, Misuse};
-use crate::cluster;
-use crate::histogram::Latency;
+use crate::cli::{self, reject_if};
+use crate::cluster::{self, ConnectionArgs};
+use crate::latency::Latency;
 use crate::load::drive::{Link, Schedule, Signals};
 use crate::load::watch::Watched;
 use crate::process::Usage;
-use crate::random::Random;
 use crate::wire::{self, Endpoint, Method, Request};
 
-/// `holdfast-bench load`.
-pub(crate) const COMMAND: Command = Command {
-    name: "load",
-    about: "one run of any work with any figures; prints JSON",
-    help: &[
-        "\
-one run against a running server. Nothing limits it, and the keys of the work (below /bench/) stay there
-  --work NAME         put | put-lone | update | get | get-serializable | list-500 | list-10000 | fill | keep-alive
-                      create | watch | watch-paced | watch-streams | watch-connections | watch-keys | watch-idle |
-                      watch-progress | watch-lag
-  --connections N  --in-flight N  --keys N  --value-size BYTES  --seconds S   override the work's own figures
-  --rate N            operations a second, or puts beside watchers; 0 for as many as possible
-  --warm-up S         run unmeasured first (1)
-  --threads N         generator threads (half of the cores, at most 4)
-  --streams N  --watchers N   watch works only: watch streams and watchers on them
-  --api               through the resource API of a fresh node, where keys are ConfigMaps: --endpoints names its http
-                      port; only create, update, get, list-10000, watch-streams and fill",
-        cluster::ACCESS,
-    ],
-    run: main,
-};
+/// Options of `load`.
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// The workload to run
+    #[arg(long)]
+    workload: Work,
+    /// Unmeasured time before the run (default: 1)
+    #[arg(long, value_name = "SECONDS", value_parser = cli::seconds)]
+    warm_up: Option<Duration>,
+    /// Load generator threads (default: half of the cores, at most 4)
+    #[arg(long, value_name = "N")]
+    threads: Option<usize>,
+    /// Watch streams, in watch workloads
+    #[arg(long, value_name = "N")]
+    streams: Option<usize>,
+    /// Watchers on all streams together, in watch workloads
+    #[arg(long, value_name = "N")]
+    watchers: Option<usize>,
+    /// Use ConfigMaps through the Kubernetes API of an empty node, whose HTTP URL is in --endpoints. Supports create,
+    /// update, get, list-10000, watch-streams and fill
+    #[arg(long)]
+    api: bool,
+    #[command(flatten)]
+    plan: PlanArgs,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+}
+
+/// Overrides the defaults of a workload.
+#[derive(clap::Args)]
+pub(crate) struct PlanArgs {
+    /// Operations per second, or puts per second in watch workloads; 0 for no limit
+    #[arg(long, value_name = "N", value_parser = cli::non_negative)]
+    rate: Option<f64>,
+    /// Duration of the run (default: 10)
+    #[arg(long, value_parser = cli::seconds)]
+    seconds: Option<Duration>,
+    /// Number of distinct keys or leases
+    #[arg(long, value_name = "N")]
+    keys: Option<u64>,
+    /// Size of each value
+    #[arg(long, value_name = "BYTES")]
+    value_size: Option<usize>,
+    /// Number of connections
+    #[arg(long, value_name = "N")]
+    connections: Option<usize>,
+    /// Concurrent requests per connection, or the number of writers in watch workloads
+    #[arg(long, value_name = "N")]
+    in_flight: Option<usize>,
+}
 
 /// What every worker of a run does, over and over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -171,10 +203,15 @@ impl Work {
             Work::Watch | Work::WatchStreams | Work::WatchConnections
         )
     }
+}
 
-    /// Whether a server without a store can do it.
-    pub(crate) fn is_echoed(self) -> bool {
-        self.reads_keys() || matches!(self, Work::Put | Work::PutLone)
+impl ValueEnum for Work {
+    fn value_variants<'a>() -> &'a [Work] {
+        &Work::ALL
+    }
+
+    fn to_possible_value(&self) -> Option<PossibleValue> {
+        Some(PossibleValue::new(self.name()))
     }
 }
 
@@ -287,14 +324,18 @@ impl Plan {
         }
     }
 
-    /// Takes the figures that options name.
-    pub(crate) fn adjust(&mut self, args: &Args) -> Result<()> {
-        set(&mut self.connections, args.value("connections")?);
-        set(&mut self.in_flight, args.value("in-flight")?);
-        set(&mut self.keys, args.value("keys")?);
-        set(&mut self.value_size, args.value("value-size")?);
-        set(&mut self.duration, seconds(args, "seconds")?);
-        if let Some(rate) = args.amount("rate")? {
+    /// Applies the overrides from the command line.
+    pub(crate) fn adjust(&mut self, args: &PlanArgs) -> Result<()> {
+        reject_if(
+            self.work == Work::KeepAlive && args.value_size.is_some(),
+            "--value-size does not apply to leases",
+        )?;
+        set(&mut self.connections, args.connections);
+        set(&mut self.in_flight, args.in_flight);
+        set(&mut self.keys, args.keys);
+        set(&mut self.value_size, args.value_size);
+        set(&mut self.duration, args.seconds);
+        if let Some(rate) = args.rate {
             self.rate = (rate > 0.0).then_some(rate);
         }
         Ok(())
@@ -302,7 +343,6 @@ impl Plan {
 
     /// Shortens the run to a second, with fewer keys and watchers: enough to see that it works.
     pub(crate) fn shorten(&mut self) {
-        // The echo server lists this many keys.
         self.keys = self.keys.min(10_000);
         self.warm_up = Duration::from_millis(200);
         self.duration = Duration::from_secs(1);
@@ -404,20 +444,24 @@ pub(crate) struct Lag {
     pub(crate) others_meanwhile: Latency,
 }
 
-fn main(args: &Args) -> Result<()> {
-    let name = args
-        .text("work")
-        .ok_or_else(|| Misuse("--work is needed".to_owned()))?;
-    let found = Work::ALL.into_iter().find(|work| work.name() == name);
-    let work = found.ok_or_else(|| Misuse(format!("--work: `{name}` is not a work")))?;
-    let mut plan = Plan::new(work, cluster::endpoints(args)?);
-    set(&mut plan.pids, args.values("pid")?);
-    set(&mut plan.warm_up, seconds(args, "warm-up")?);
-    set(&mut plan.threads, args.value("threads")?);
-    set(&mut plan.streams, args.value("streams")?);
-    set(&mut plan.watchers, args.value("watchers")?);
-    plan.is_api = args.is_set("api");
-    plan.adjust(args)?;
+pub(crate) fn main(args: &Args) -> Result<()> {
+    let work = args.workload;
+    reject_if(
+        !work.name().starts_with("watch") && args.streams.or(args.watchers).is_some(),
+        "--streams and --watchers only apply to watch workloads",
+    )?;
+    reject_if(
+        work == Work::Fill && args.warm_up.or(args.plan.seconds).is_some(),
+        "--warm-up and --seconds do not apply to fill, which writes every key once",
+    )?;
+    let mut plan = Plan::new(work, cluster::endpoints(&args.connection)?);
+    set(&mut plan.pids, args.connection.pid.clone());
+    set(&mut plan.warm_up, args.warm_up);
+    set(&mut plan.threads, args.threads);
+    set(&mut plan.streams, args.streams);
+    set(&mut plan.watchers, args.watchers);
+    plan.is_api = args.api;
+    plan.adjust(&args.plan)?;
     let outcome = run(&plan)?;
     println!("{}", serde_json::to_string_pretty(&outcome)?);
     Ok(())
@@ -427,16 +471,6 @@ fn set<T>(place: &mut T, given: Option<T>) {
     if let Some(given) = given {
         *place = given;
     }
-}
-
-/// A number of seconds, possibly with a fraction.
-pub(crate) fn seconds(args: &Args, name: &str) -> Result<Option<Duration>> {
-    let Some(seconds) = args.amount(name)? else {
-        return Ok(None);
-    };
-    let duration = Duration::try_from_secs_f64(seconds);
-    let duration = duration.map_err(|_| Misuse(format!("--{name} {seconds}: that is too long")))?;
-    Ok(Some(duration))
 }
 
 /// Carries a plan out. An error of any single operation fails the run.
@@ -565,6 +599,6 @@ pub(crate) async fn probe(endpoint: Endpoint) -> Result<u32> {
 async fn get_first(endpoint: Endpoint, prefix: &str) -> Result<u32> {
     let mut channel = wire::connect(endpoint).await?;
     let method = Method::new(endpoint, unary::RANGE)?;
-    let request = Request::get(prefix, false).fill(0, 0, &mut Random::new(0));
+    let request = Request::get(prefix, false).fill(0, 0, &mut SmallRng::seed_from_u64(0));
     Ok(channel.call(&method, request).await?.counts[2])
 }

@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::histogram::Histogram;
+use crate::latency::Histogram;
 use crate::load::drive::{Schedule, Signals};
 use crate::load::unary::nanoseconds;
 
@@ -100,51 +100,38 @@ mod tests {
     use std::time::{Duration, Instant};
 
     use super::Pace;
-    use crate::histogram::Histogram;
+    use crate::latency::Histogram;
     use crate::load::drive::{Schedule, Signals};
+
+    /// 100 operations per second, of which the first was due a second ago.
+    fn behind_schedule(duration: Duration) -> (Pace, Schedule) {
+        let start = Instant::now() - Duration::from_secs(1);
+        let pace = Pace::new(Some(100.0));
+        pace.first.set(start).unwrap();
+        let stop = start + duration;
+        (pace, Schedule { start, stop })
+    }
 
     #[tokio::test]
     async fn latency_counts_from_when_an_operation_was_due_if_the_client_was_not_free() {
-        let (pace, signals) = (Pace::new(Some(100.0)), Signals::new());
-        let start = Instant::now();
-        let schedule = Schedule {
-            start,
-            stop: start + Duration::from_millis(95),
-        };
-        let first = pace.turn(&signals, schedule).await.unwrap();
-        // The server takes its time. Meanwhile the next four were due.
-        tokio::time::sleep(Duration::from_millis(45)).await;
-        for number in 1..=4 {
-            let turn = pace.turn(&signals, schedule).await.unwrap();
-            let due = first.due + Duration::from_millis(10 * number);
+        let (pace, schedule) = behind_schedule(Duration::from_secs(3600));
+        for number in 0..5 {
+            let turn = pace.turn(&Signals::new(), schedule).await.unwrap();
+            let due = schedule.start + Duration::from_millis(10 * number);
             assert_eq!((turn.number, turn.due, turn.begin), (number, due, due));
-        }
-        // Whoever is free in time begins when the timer wakes it.
-        while let Some(turn) = pace.turn(&signals, schedule).await {
-            assert!(turn.begin >= turn.due && turn.number < 10);
+            assert!(!turn.is_missed);
         }
     }
 
     #[tokio::test]
-    async fn operations_that_no_client_was_free_for_count_as_slow_but_not_as_done() {
-        let (pace, signals) = (Pace::new(Some(100.0)), Signals::new());
-        let start = Instant::now();
-        let schedule = Schedule {
-            start,
-            stop: start + Duration::from_millis(200),
-        };
-        let (latencies, mut done) = (Histogram::new(), 0);
-        while let Some(turn) = pace.turn(&signals, schedule).await {
-            if !turn.is_missed {
-                done += 1;
-                // The server hangs.
-                tokio::time::sleep(Duration::from_millis(300)).await;
-            }
+    async fn operations_that_no_client_was_free_for_are_recorded_but_not_counted_as_done() {
+        let (pace, schedule) = behind_schedule(Duration::from_millis(195));
+        let latencies = Histogram::new();
+        while let Some(turn) = pace.turn(&Signals::new(), schedule).await {
+            assert!(turn.is_missed);
             pace.note(turn, schedule, &latencies);
         }
-        assert_eq!((done, pace.done(&latencies)), (1, 1));
-        assert!(latencies.count() >= 10);
-        assert!(latencies.latency().p50_us >= 100_000.0);
+        assert_eq!((latencies.count(), pace.done(&latencies)), (20, 0));
     }
 
     #[tokio::test]

@@ -7,12 +7,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
+use rand::rngs::SmallRng;
+use rand::{Rng as _, SeedableRng as _};
 
-use crate::histogram::Histogram;
+use crate::latency::Histogram;
 use crate::load::drive::{self, Place, Schedule, Signals};
 use crate::load::pace::Pace;
 use crate::load::{Outcome, PAGE, Plan, Sample, Work, measure, outcome};
-use crate::random::Random;
 use crate::wire::{Answer, Channel, KEY_DIGITS, Method, Objects, Request};
 
 /// A day: longer than any run.
@@ -229,7 +230,7 @@ impl<'a> Workers<'a> {
             work: plan.work,
             channel,
             requests: self.requests.clone(),
-            random: Random::new(match plan.work {
+            random: SmallRng::seed_from_u64(match plan.work {
                 Work::Fill => FILL_SEED + number,
                 _ => number,
             }),
@@ -247,7 +248,7 @@ pub(super) struct Worker {
     work: Work,
     channel: Channel,
     requests: Requests,
-    random: Random,
+    random: SmallRng,
     /// Keys that this worker uses: its own for updates, else all.
     keys: Range<u64>,
     /// `Update`: modification revision of each key of `keys`.
@@ -262,7 +263,7 @@ pub(super) struct Worker {
 impl Worker {
     /// One operation, and whether its answer is what it must be.
     pub(super) async fn operate(&mut self) -> Result<()> {
-        let offset = self.random.below(self.keys.end - self.keys.start);
+        let offset = self.random.random_range(0..self.keys.end - self.keys.start);
         let key = self.keys.start + offset;
         match self.work {
             Work::Create => {

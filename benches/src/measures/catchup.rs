@@ -7,32 +7,33 @@ use anyhow::{Context, Result, ensure};
 use proto::etcd::etcdserverpb::{
     MemberPromoteRequest, MemberPromoteResponse, StatusRequest, StatusResponse,
 };
+use rand::Rng as _;
+use rand::rngs::SmallRng;
 use serde::Serialize;
 
-use crate::args::{Args, Command};
-use crate::histogram::Latency;
+use crate::cli::{self, Invocation};
+use crate::latency::Latency;
 use crate::load::flow::{self, Flow, Flowed, Make};
 use crate::load::unary::{self, PUT};
 use crate::load::{Plan, Work};
-use crate::random::Random;
-use crate::report::{self, Found, Goal, Layout, Limit, Report, Table};
-use crate::servers::{self, Cluster, Kind, MEMBERS, Sides};
+use crate::report::{Found, Layout, OutputArgs, Report, Table};
+use crate::servers::{Cluster, Kind, MEMBERS, Sides, SidesArgs};
 use crate::wire::Request;
 
-/// `holdfast-bench catchup`.
-pub(crate) const COMMAND: Command = Command {
-    name: "catchup",
-    about: "how soon a new member has the data of a busy cluster",
-    help: &[
-        "\
-a fourth member joins a busy cluster of three that has much data, holdfast beside etcd; prints a table
-  --mib N             values of 4 KiB in the cluster before it joins (1024)
-  --seconds S         how long puts go on; the new member must catch up within this time (90)",
-        servers::HELP,
-        report::HELP,
-    ],
-    run: main,
-};
+/// Options of `catchup`.
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// MiB of data, in values of 4 KiB, that the cluster holds before the member joins
+    #[arg(long, value_name = "N", default_value = "1024", value_parser = cli::at_least::<u64>(1))]
+    mib: u64,
+    /// How long puts continue; the new member must catch up within this time
+    #[arg(long, default_value = "90", value_parser = cli::seconds)]
+    seconds: Duration,
+    #[command(flatten)]
+    sides: SidesArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
 
 /// Size of the values that are there before.
 const VALUE_BYTES: usize = 4096;
@@ -45,12 +46,6 @@ const BEFORE: Duration = Duration::from_secs(15);
 const PAUSE: Duration = Duration::from_secs(10);
 /// Rates are counted by stretches of this length.
 const STRETCH: Duration = Duration::from_millis(500);
-
-/// A new member must have the data of a cluster with 1 GiB within a minute, and leave others most of their rate.
-const GOALS: &[Goal] = &[
-    ("caught up after, s", "", Limit::AtMost(60.0)),
-    ("of the rate before, %", "", Limit::AtLeast(70.0)),
-];
 
 /// What was found on one server.
 #[derive(Clone, Debug, Serialize)]
@@ -73,14 +68,13 @@ struct Caught {
     ratio: f64,
 }
 
-fn main(args: &Args) -> Result<()> {
-    let mib: u64 = args.value("mib")?.unwrap_or(1024);
-    let limit = Duration::from_secs(args.value("seconds")?.unwrap_or(90));
+pub(crate) fn main(args: &Args, invocation: &Invocation) -> Result<()> {
+    let (mib, limit) = (args.mib, args.seconds);
     let Sides {
         servers,
         folder,
         conditions,
-    } = Sides::of(args, &Kind::BOTH)?;
+    } = Sides::of(&args.sides, &Kind::BOTH, false)?;
     let mut all = Vec::new();
     for side in &servers {
         let kind = side.kind;
@@ -99,7 +93,7 @@ fn main(args: &Args) -> Result<()> {
          that the leader had when it was asked."
     ));
     report.show(table(&all));
-    report.publish(args, &all)
+    report.publish(&args.output, invocation, &all)
 }
 
 fn table(all: &[Caught]) -> Table {
@@ -115,7 +109,7 @@ fn table(all: &[Caught]) -> Table {
         figures.map(|(name, value)| Found::one(name, one.server, value))
     });
     let found: Vec<_> = found.collect();
-    Layout::of_figures("what", &Kind::NAMES, GOALS).table(&found)
+    Layout::of_figures("what", &Kind::NAMES).table(&found)
 }
 
 fn catch_up(cluster: &mut Cluster, kind: Kind, mib: u64, limit: Duration) -> Result<Caught> {
@@ -195,8 +189,8 @@ fn catch_up(cluster: &mut Cluster, kind: Kind, mib: u64, limit: Duration) -> Res
 
 fn requests() -> Make {
     let mut request = Request::put(&Work::Put.prefix(), PUT_BYTES);
-    Box::new(move |_: u64, random: &mut Random| {
-        let key = random.below(PUT_KEYS);
+    Box::new(move |_: u64, random: &mut SmallRng| {
+        let key = random.random_range(0..PUT_KEYS);
         request.fill(key, 0, random)
     })
 }
@@ -238,8 +232,8 @@ fn rate_between(flowed: &Flowed, from: Duration, to: Duration) -> Result<(f64, f
 mod tests {
     use std::time::Duration;
 
-    use super::{Caught, rate_between, table};
-    use crate::histogram::Histogram;
+    use super::rate_between;
+    use crate::latency::Histogram;
     use crate::load::flow::{Flowed, Stretch};
 
     #[test]
@@ -259,30 +253,5 @@ mod tests {
             rate_between(&flowed, Duration::from_secs(1), Duration::from_secs(3)).unwrap();
         assert_eq!(rate, 20.0);
         assert!(rate_between(&flowed, Duration::from_secs(7), Duration::from_secs(8)).is_err());
-    }
-
-    #[test]
-    fn both_the_catch_up_time_and_the_rate_have_a_goal() {
-        let caught = Caught {
-            server: "holdfast",
-            mib: 1024,
-            fill_seconds: 20.0,
-            before_per_second: 10_000.0,
-            before: Histogram::new().latency(),
-            seconds: 61.0,
-            promoted_seconds: 62.0,
-            meanwhile_per_second: 8_000.0,
-            meanwhile_p99_us: 40_000.0,
-            ratio: 0.8,
-        };
-        let text = table(&[caught]).to_markdown();
-        assert!(
-            text.contains("| caught up after, s | 61.0 | - | - | <= 60.0 s | NO |"),
-            "{text}"
-        );
-        assert!(
-            text.contains("| of the rate before, % | 80.0 | - | - | >= 70.0 % | yes |"),
-            "{text}"
-        );
     }
 }

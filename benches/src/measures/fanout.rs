@@ -2,53 +2,56 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use serde::Serialize;
 
-use crate::args::{Args, Command};
+use crate::cli::{self, Invocation};
 use crate::cluster::{self, Cost};
-use crate::histogram::Latency;
+use crate::latency::Latency;
 use crate::load::watch::Watched;
 use crate::load::{self, Plan, Work};
-use crate::measures::place::{self, Place, Progress, Subject};
+use crate::measures::place::{self, Place, PlaceArgs, Progress, Subject};
 use crate::report::plot::{self, Axis, Curve};
-use crate::report::{self, Found, Layout, Report};
+use crate::report::{self, Found, Layout, OutputArgs, PlotArgs, Report};
 
-/// `holdfast-bench fanout`.
-pub(crate) const COMMAND: Command = Command {
-    name: "fanout",
-    about: "how many watchers get how many events a second, and how late",
-    help: &[
-        "\
-events delivered a second, and their latency, over the number of watchers. It checks that every event arrives once and
-in order. To count events, puts go as fast as they can, as far as --limit allows; the latency is measured at a fixed
---rate, from when a put is due until its event is there
-  --watchers N,N,..   how many, on up to 100 streams of 10 connections (10,100,1000)
-  --patterns A,B,..   prefix      all of them watch the same 1,000 keys
-                      keys        each watches a key of its own
-                      kubernetes  nodes watch their ten pods each; one in 100, a controller, watches everything
-  --seconds S         of each run; there are two for each pattern and number of watchers (10)
-  --rate N            puts a second where the latency is measured (100)
-  --limit N           events a second at most, by 1,000 puts at most: so the cluster has room for others. 0 shows what it
-                      can do (100000; with --servers 0)
-  --value-size BYTES  (256)",
-        cluster::ACCESS,
-        cluster::SAFETY,
-        place::HELP,
-        report::HELP,
-        report::COMPARE_HELP,
-        "
-example: holdfast-bench fanout --endpoints https://10.0.0.1:2379,https://10.0.0.2:2379 --cacert ca.pem --cert c.pem \
---key k.pem --watchers 10,100,1000,10000 --html fanout.html",
-    ],
-    run: main,
-};
+/// Options of `fanout`.
+#[derive(clap::Args)]
+#[command(after_help = place::TARGET_HELP)]
+pub(crate) struct Args {
+    /// Numbers of watchers, on up to 100 streams of 10 connections (default: 10,100,1000; local servers also 10000)
+    #[arg(long, value_name = "N", value_delimiter = ',', value_parser = cli::at_least::<usize>(1))]
+    watchers: Option<Vec<usize>>,
+    /// Watch patterns to measure
+    #[arg(long, value_delimiter = ',', default_value = "prefix,keys,kubernetes")]
+    patterns: Vec<Pattern>,
+    /// Duration of each run
+    #[arg(long, default_value = "10", value_parser = cli::seconds)]
+    seconds: Duration,
+    /// Puts per second in the latency run
+    #[arg(long, value_name = "N", default_value = "100", value_parser = cli::positive)]
+    rate: f64,
+    /// Maximum events per second, from at most 1,000 puts; 0 for no limit (default: 100000; local servers: 0)
+    #[arg(long, value_name = "N", value_parser = cli::non_negative)]
+    limit: Option<f64>,
+    /// Size of each value; at least 8, because it holds a timestamp
+    #[arg(long, value_name = "BYTES", default_value = "256", value_parser = cli::at_least::<usize>(8))]
+    value_size: usize,
+    #[command(flatten)]
+    place: PlaceArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+    #[command(flatten)]
+    plots: PlotArgs,
+}
 
 /// Who watches what.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum Pattern {
+    /// All watchers watch the same 1,000 keys
     Prefix,
+    /// Each watcher watches its own key
     Keys,
+    /// Nodes watch their ten pods each; one watcher in 100 is a controller and watches everything
     Kubernetes,
 }
 
@@ -122,33 +125,23 @@ struct Scope {
 }
 
 impl Scope {
-    fn of(args: &Args, is_there: bool) -> Result<Scope> {
-        let names = args.choice("patterns", &Pattern::ALL.map(Pattern::name))?;
+    fn of(args: &Args, is_there: bool) -> Scope {
+        let (watchers, limit) = match is_there {
+            true => (vec![10, 100, 1_000], 100_000.0),
+            false => (vec![10, 100, 1_000, 10_000], 0.0),
+        };
+        let limit = args.limit.unwrap_or(limit);
         let patterns = Pattern::ALL.into_iter();
-        let watchers = args.values("watchers")?;
-        let watchers: Vec<usize> = watchers.unwrap_or_else(|| vec![10, 100, 1_000]);
-        let rate = args.amount("rate")?.unwrap_or(100.0);
-        ensure!(
-            watchers.iter().all(|watchers| *watchers > 0) && rate > 0.0,
-            "at least one watcher and a rate above 0 are needed"
-        );
-        let value_size = args.value("value-size")?.unwrap_or(256);
-        ensure!(
-            value_size >= 8,
-            "--value-size {value_size}: it must be 8 or more, since a value says when it was sent"
-        );
-        let limit = args.amount("limit")?;
-        let limit = limit.unwrap_or(if is_there { 100_000.0 } else { 0.0 });
-        Ok(Scope {
+        Scope {
             patterns: patterns
-                .filter(|pattern| names.contains(&pattern.name()))
+                .filter(|pattern| args.patterns.contains(pattern))
                 .collect(),
-            watchers,
-            duration: load::seconds(args, "seconds")?.unwrap_or(Duration::from_secs(10)),
-            rate,
+            watchers: args.watchers.clone().unwrap_or(watchers),
+            duration: args.seconds,
+            rate: args.rate,
             limit: (limit > 0.0).then_some(limit),
-            value_size,
-        })
+            value_size: args.value_size,
+        }
     }
 
     /// Everything that is measured, in order.
@@ -226,10 +219,10 @@ impl Scope {
     }
 }
 
-fn main(args: &Args) -> Result<()> {
-    let before = report::prepare(args)?;
-    let place = Place::of(args)?;
-    let scope = Scope::of(args, place.is_there())?;
+pub(crate) fn main(args: &Args, invocation: &Invocation) -> Result<()> {
+    let before = args.place.baseline.read(invocation)?;
+    let place = Place::of(&args.place, 1)?;
+    let scope = Scope::of(args, place.is_there());
     let (subjects, steps) = (place.subjects(), scope.points());
     // Opening and closing takes a moment, too.
     let each = 2 * scope.duration + Duration::from_secs(2);
@@ -253,7 +246,8 @@ fn main(args: &Args) -> Result<()> {
     if !points.is_empty() {
         scope.show(&mut report, &points)?;
     }
-    report.publish(args, &points)?;
+    report.publish(&args.output, invocation, &points)?;
+    report.write_plots(&args.plots)?;
     done.map(|_| ())
 }
 
@@ -315,7 +309,6 @@ fn show_pattern(report: &mut Report, pattern: Pattern, points: &[&Point]) -> Vec
         servers: &servers,
         columns,
         ratios: usize::from(servers.len() > 1),
-        goals: &[],
     };
     report.show_found(layout, found)
 }
@@ -336,7 +329,7 @@ fn draw(title: &str, found: &[Found]) -> Result<String> {
 #[cfg(test)]
 mod tests {
     use super::{Pattern, Point, draw, show_pattern};
-    use crate::histogram::Latency;
+    use crate::latency::Latency;
     use crate::report::Report;
     use crate::servers::Conditions;
 

@@ -5,40 +5,37 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use serde::Serialize;
 
-use crate::args::{Args, Command};
-use crate::cluster::{self, Cost};
-use crate::histogram::Latency;
+use crate::cli::{self, Invocation};
+use crate::cluster::Cost;
+use crate::latency::Latency;
 use crate::load::unary;
 use crate::load::watch::Watched;
 use crate::load::{self, Plan, Portion, Work};
-use crate::measures::place::{self, Place, Progress, Subject, Target};
+use crate::measures::place::{self, Place, PlaceArgs, Progress, Subject, Target};
 use crate::report::plot::{self, Axis, Curve};
-use crate::report::{self, Found, Layout, Report, count};
+use crate::report::{self, Found, Layout, OutputArgs, PlotArgs, Report, count};
+use crate::servers::MEMBERS;
 
-/// `holdfast-bench kubernetes`.
-pub(crate) const COMMAND: Command = Command {
-    name: "kubernetes",
-    about: "how many nodes of Kubernetes it can serve",
-    help: &[
-        "\
-the load of Kubernetes clusters on their store: leases of nodes every 10 s, states of nodes and pods, events, lists, and
-the watches of three API servers, at published rates. It begins small, and says which size the store serves with a p99 of
-writes and events below 1 s, and below 100 ms
-  --nodes N           the largest cluster that is tried (5000)
-  --seconds S         for each size (15)",
-        cluster::ACCESS,
-        cluster::SAFETY,
-        place::HELP,
-        report::HELP,
-        report::COMPARE_HELP,
-        "
-example: holdfast-bench kubernetes --nodes 5000 --endpoints https://10.0.0.1:2379 --cacert ca.pem --cert c.pem --key k.pem",
-    ],
-    run: main,
-};
+/// Options of `kubernetes`.
+#[derive(clap::Args)]
+#[command(after_help = place::TARGET_HELP)]
+pub(crate) struct Args {
+    /// The largest Kubernetes cluster to simulate (default: 5000; local servers: 50000)
+    #[arg(long, value_name = "N", value_parser = cli::at_least::<u64>(1))]
+    nodes: Option<u64>,
+    /// Duration of the run for each size
+    #[arg(long, default_value = "15", value_parser = cli::seconds)]
+    seconds: Duration,
+    #[command(flatten)]
+    place: PlaceArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+    #[command(flatten)]
+    plots: PlotArgs,
+}
 
 /// Objects that are written alike.
 struct Kind {
@@ -215,12 +212,13 @@ fn cost(sizes: &[u64], duration: Duration, whole: Duration) -> Cost {
     cost
 }
 
-fn main(args: &Args) -> Result<()> {
-    let before = report::prepare(args)?;
-    let most: u64 = args.value("nodes")?.unwrap_or(5_000);
-    ensure!(most > 0, "at least one node is needed");
-    let duration = load::seconds(args, "seconds")?.unwrap_or(Duration::from_secs(15));
-    let place = Place::of(args)?;
+pub(crate) fn main(args: &Args, invocation: &Invocation) -> Result<()> {
+    let before = args.place.baseline.read(invocation)?;
+    let place = Place::of(&args.place, MEMBERS)?;
+    let most = args
+        .nodes
+        .unwrap_or(if place.is_there() { 5_000 } else { 50_000 });
+    let duration = args.seconds;
     let (subjects, sizes) = (place.subjects(), sizes(most));
     let each = duration + Duration::from_secs(3);
     let mut progress = Progress::new(sizes.len() * subjects.len(), each);
@@ -251,7 +249,8 @@ fn main(args: &Args) -> Result<()> {
         }
         show(&mut report, &found)?;
     }
-    report.publish(args, &found)?;
+    report.publish(&args.output, invocation, &found)?;
+    report.write_plots(&args.plots)?;
     done.map(|_| ())
 }
 
@@ -317,7 +316,6 @@ fn show(report: &mut Report, sizes: &[Size]) -> Result<()> {
         servers: &servers,
         columns,
         ratios: 0,
-        goals: &[],
     };
     let found = report.show_found(layout, found);
     let curves = |column| Curve::of(&found, column);
@@ -336,7 +334,7 @@ fn show(report: &mut Report, sizes: &[Size]) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::{KINDS, Size, mix, ranges, sizes, verdict};
-    use crate::histogram::Latency;
+    use crate::latency::Latency;
 
     #[test]
     fn the_largest_cluster_is_tried_last_after_three_smaller_ones() {

@@ -2,59 +2,34 @@
 
 use anyhow::Result;
 
-use crate::args::{Args, Command};
-use crate::cluster::{self, Cost, Visit};
-use crate::load::{self, Outcome, Plan, Work, keep_alive};
-use crate::report::{self, Found, Layout, Report};
+use crate::cli::Invocation;
+use crate::cluster::{self, ConnectionArgs, Cost, SafetyArgs, Visit};
+use crate::load::{self, Outcome, Plan, PlanArgs, Work, keep_alive};
+use crate::report::{BaselineArgs, Found, Layout, OutputArgs, Report};
 use crate::servers::Conditions;
 
-const HELP: &str = "\
-one operation over and over, by 64 clients on 8 connections. A latency counts from when the operation was due
-  --rate N            operations a second; 0 for as many as possible (1000; of lists, which are large, 20)
-  --seconds S         how long (10)
-  --keys N            different keys, or leases (1000)
-  --value-size BYTES  (256; for list and txn 1024)
-  --connections N  --in-flight N   clients: so many on each connection (8 and 8)";
+pub(crate) const DEFAULTS: &str = "\
+Defaults: --endpoints 127.0.0.1:2379 --rate 1000 (list: 20) --keys 1000 --value-size 256 (list, txn: 1024)
+--connections 8 --in-flight 8. Latency is measured from the time at which an operation was scheduled.";
 
-/// A command for each operation.
-pub(crate) const COMMANDS: [Command; 5] = [
-    command("put", "puts to random keys", |args| run(args, Work::Put)),
-    command("get", "linearizable gets of random keys", |args| {
-        run(args, Work::Get)
-    }),
-    command(
-        "list",
-        "lists in pages of 500 keys, as Kubernetes reads them",
-        |args| run(args, Work::ListPages),
-    ),
-    command(
-        "txn",
-        "updates as Kubernetes makes them: put if nobody else did",
-        |args| run(args, Work::Update),
-    ),
-    command("lease", "leases that are kept alive", |args| {
-        run(args, Work::KeepAlive)
-    }),
-];
-
-const fn command(name: &'static str, about: &'static str, run: fn(&Args) -> Result<()>) -> Command {
-    Command {
-        name,
-        about,
-        help: &[
-            HELP,
-            cluster::ACCESS,
-            cluster::SAFETY,
-            report::HELP,
-            report::COMPARE_HELP,
-        ],
-        run,
-    }
+/// Options of `put`, `get`, `list`, `txn` and `lease`.
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    #[command(flatten)]
+    plan: PlanArgs,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+    #[command(flatten)]
+    safety: SafetyArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+    #[command(flatten)]
+    baseline: BaselineArgs,
 }
 
-fn run(args: &Args, work: Work) -> Result<()> {
-    let before = report::prepare(args)?;
-    let visit = Visit::of(args)?;
+pub(crate) fn main(args: &Args, invocation: &Invocation, work: Work) -> Result<()> {
+    let before = args.baseline.read(invocation)?;
+    let visit = Visit::of(&args.connection, &args.safety)?;
     let mut plan = Plan {
         pids: visit.pids.clone(),
         prefix: visit.load_prefix(),
@@ -67,7 +42,7 @@ fn run(args: &Args, work: Work) -> Result<()> {
         }),
         ..Plan::new(work, visit.endpoints.clone())
     };
-    plan.adjust(args)?;
+    plan.adjust(&args.plan)?;
     let done = visit.host(&cost(&plan), || load::run(&plan));
     let mut report = Report::new(Conditions::of_client(&visit.about)).beside(before);
     report.say(match plan.rate {
@@ -79,7 +54,11 @@ fn run(args: &Args, work: Work) -> Result<()> {
         Ok(Some(outcome)) => show(&mut report, work, outcome),
         Err(error) => report.fail(error),
     }
-    report.publish(args, &done.as_ref().ok().and_then(Option::as_ref))?;
+    report.publish(
+        &args.output,
+        invocation,
+        &done.as_ref().ok().and_then(Option::as_ref),
+    )?;
     done.map(|_| ())
 }
 
@@ -120,6 +99,6 @@ fn show(report: &mut Report, work: Work, outcome: &Outcome) {
     ];
     let figures = figures.into_iter();
     let found = figures.filter_map(|(row, value)| Some(Found::one(row, "", value?)));
-    let layout = Layout::of_figures(work.name(), &[""], &[]);
+    let layout = Layout::of_figures(work.name(), &[""]);
     report.show_found(layout, found.collect());
 }

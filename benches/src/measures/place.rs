@@ -3,20 +3,42 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use clap::ArgGroup;
 
-use crate::args::{Args, Misuse};
-use crate::cluster::{Cost, Visit};
-use crate::servers::{Cluster, Conditions, Folder, Kind, MEMBERS, Server, Side, Sides};
+use crate::cli::{SERVERS_HEADING, reject_if};
+use crate::cluster::{ConnectionArgs, Cost, SafetyArgs, Visit};
+use crate::report::BaselineArgs;
+use crate::servers::{
+    Cluster, Conditions, Folder, Kind, Server, Side, Sides, SidesArgs, member_count,
+};
 use crate::wire::Endpoint;
 
-/// Options of measures that can start servers themselves.
-pub(crate) const HELP: &str = "
-or servers that are started on this machine, on fresh data for each run, and removed
-  --servers A,B       holdfast, etcd, or both side by side
-  --members N         1, or clusters of 3 (1)
-  --tls               clients use TLS and show a certificate
-  --holdfast PATH     binary to measure (target/dist/holdfast)
-  --folder DIR        where data folders go; decides which disk is measured (target/bench)";
+pub(super) const TARGET_HELP: &str = "\
+Runs against an existing cluster if --endpoints or ETCDCTL_ENDPOINTS is set. Otherwise, or with any option for local
+servers, it starts Holdfast and etcd on this machine, with empty data directories for each run.";
+
+/// Selects either an existing cluster or local servers.
+#[derive(clap::Args)]
+#[command(group = ArgGroup::new("local")
+    .args(["members", "tls", "servers", "holdfast", "data_dir"])
+    .multiple(true)
+    .conflicts_with_all(["ConnectionArgs", "SafetyArgs"]))]
+pub(super) struct PlaceArgs {
+    #[command(flatten)]
+    connection: ConnectionArgs,
+    #[command(flatten)]
+    safety: SafetyArgs,
+    /// Members per cluster, 1 or 3 (default: 1 for fanout, 3 for kubernetes)
+    #[arg(long, value_name = "N", value_parser = member_count, help_heading = SERVERS_HEADING)]
+    members: Option<usize>,
+    /// Clients connect with mutual TLS
+    #[arg(long, help_heading = SERVERS_HEADING)]
+    tls: bool,
+    #[command(flatten)]
+    sides: SidesArgs,
+    #[command(flatten)]
+    pub(super) baseline: BaselineArgs,
+}
 
 /// A cluster that is there already, or what can be started.
 pub(super) enum Place {
@@ -42,19 +64,23 @@ pub(super) struct Target {
 }
 
 impl Place {
-    /// What the flags name. With `--servers`, these are started; else the cluster of `--endpoints` is there.
-    pub(super) fn of(args: &Args) -> Result<Place> {
-        if args.text("servers").is_none() {
-            return Ok(Place::There(Box::new(Visit::of(args)?)));
+    /// See [`TARGET_HELP`].
+    pub(super) fn of(args: &PlaceArgs, default_members: usize) -> Result<Place> {
+        let is_local = args.members.is_some() || args.tls || args.sides != SidesArgs::default();
+        if !is_local && args.connection.urls().is_some() {
+            let visit = Visit::of(&args.connection, &args.safety)?;
+            return Ok(Place::There(Box::new(visit)));
         }
-        let members = args.value("members")?.unwrap_or(1);
-        if ![1, MEMBERS].contains(&members) {
-            return Err(Misuse(format!("--members {members}: it is 1 or {MEMBERS}")).into());
-        }
-        let sides = Sides::of(args, &Kind::BOTH)?;
-        if sides.servers.len() > 1 && args.text("compare").is_some() {
-            return Err(Misuse("--compare: only with one of --servers".to_owned()).into());
-        }
+        reject_if(
+            args.connection != ConnectionArgs::default() || args.safety != SafetyArgs::default(),
+            "options for an existing cluster require --endpoints or ETCDCTL_ENDPOINTS",
+        )?;
+        let sides = Sides::of(&args.sides, &Kind::BOTH, args.tls)?;
+        reject_if(
+            sides.servers.len() > 1 && args.baseline.compare.is_some(),
+            "--compare requires a single server in --servers",
+        )?;
+        let members = args.members.unwrap_or(default_members);
         Ok(Place::Own(Box::new(sides), members))
     }
 

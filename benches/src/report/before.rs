@@ -5,7 +5,7 @@ use std::fs;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use crate::args::{Args, Misuse};
+use crate::cli::{Invocation, UsageError};
 use crate::report::{Found, Layout};
 
 /// Who the figures of this run and those of the earlier one belong to.
@@ -21,7 +21,7 @@ pub(crate) struct Before {
 
 impl Before {
     /// Reads the result of the same command. With other options it is shown, too, but this is said.
-    pub(super) fn read(file: &str, args: &Args) -> Result<Before> {
+    pub(super) fn read(file: &str, invocation: &Invocation) -> Result<Before> {
         let text = fs::read_to_string(file).with_context(|| format!("reading {file}"))?;
         let mut value: Value =
             serde_json::from_str(&text).with_context(|| format!("reading {file}"))?;
@@ -30,12 +30,12 @@ impl Before {
             "{file} is no result of this program: --json writes one"
         );
         let text = |value: &Value| value.as_str().unwrap_or("?").to_owned();
-        let (command, options) = args.measured();
+        let Invocation { command, options } = invocation;
         let (old_command, old_options) = (text(&value["command"]), text(&value["options"]));
-        if old_command != command {
+        if old_command != *command {
             let fault =
                 format!("--compare: {file} is a result of `{old_command}`, not of `{command}`");
-            return Err(Misuse(fault).into());
+            return Err(UsageError(fault).into());
         }
         let conditions = &value["conditions"];
         let mut about = format!(
@@ -43,14 +43,14 @@ impl Before {
             text(&conditions["date"]),
             text(&conditions["servers"][0])
         );
-        if old_options != options {
-            let shown = |options: String| match options.is_empty() {
+        if old_options != *options {
+            let shown = |options: &str| match options.is_empty() {
                 true => "none".to_owned(),
                 false => format!("`{options}`"),
             };
             about += &format!(
                 " CAREFUL: the options were different, so the ratios may compare different loads. Before: {}. Now: {}.",
-                shown(old_options),
+                shown(&old_options),
                 shown(options)
             );
         }

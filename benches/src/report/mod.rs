@@ -1,4 +1,4 @@
-//! What a command found: words, tables and pictures, and how many goals are met, as text, Markdown, HTML and JSON.
+//! The results of a subcommand: paragraphs, tables and plots, as text, Markdown, HTML and JSON.
 
 mod before;
 mod page;
@@ -6,28 +6,66 @@ pub(crate) mod plot;
 mod table;
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Error, Result, ensure};
+use anyhow::{Context, Error, Result};
 use serde::Serialize;
 use serde_json::json;
 
-use crate::args::Args;
+use crate::cli::{Invocation, OUTPUT_HEADING};
 use crate::servers::Conditions;
 
 use before::{BEFORE, Before, NOW};
 
-pub(crate) use table::{Figure, Found, Goal, Layout, Limit, Table, count, number, servers};
+pub(crate) use table::{Found, Layout, Table, count, number, servers};
 
-/// Options of all commands with a report.
-pub(crate) const HELP: &str = "
-the result, beside the tables that are printed
-  --json FILE         all figures, for programs; with - they are printed, and no tables
-  --html FILE         one page with tables and pictures, to send to somebody
-  --markdown FILE     tables for a document";
-/// Options of those that can measure one cluster or server alone.
-pub(crate) const COMPARE_HELP: &str = "  --compare OLD.json  also shows the figures of an earlier run, from its --json, and ratios to them
-  --plots DIR         the pictures as files";
+/// Where a report is written, in addition to standard output.
+#[derive(clap::Args)]
+#[command(next_help_heading = OUTPUT_HEADING)]
+pub(crate) struct OutputArgs {
+    /// Write all results as JSON; with -, print JSON instead of tables
+    #[arg(long, value_name = "FILE", value_parser = output_file)]
+    json: Option<String>,
+    /// Write the report as a self-contained HTML page
+    #[arg(long, value_name = "FILE", value_parser = output_file)]
+    html: Option<String>,
+    /// Write the report as Markdown
+    #[arg(long, value_name = "FILE", value_parser = output_file)]
+    markdown: Option<String>,
+}
+
+/// Checks that the file's directory exists, so that a long run does not fail at its end.
+pub(crate) fn output_file(file: &str) -> Result<String, &'static str> {
+    match Path::new(file).parent() {
+        Some(parent) if parent.as_os_str().is_empty() || parent.is_dir() => Ok(file.to_owned()),
+        _ => Err("its directory does not exist"),
+    }
+}
+
+/// An earlier run to compare with.
+#[derive(clap::Args)]
+#[command(next_help_heading = OUTPUT_HEADING)]
+pub(crate) struct BaselineArgs {
+    /// Compare with an earlier run, given its --json file
+    #[arg(long, value_name = "FILE")]
+    pub(crate) compare: Option<String>,
+}
+
+impl BaselineArgs {
+    pub(crate) fn read(&self, invocation: &Invocation) -> Result<Option<Before>> {
+        let file = self.compare.as_ref();
+        file.map(|file| Before::read(file, invocation)).transpose()
+    }
+}
+
+/// Where plots are written.
+#[derive(clap::Args)]
+#[command(next_help_heading = OUTPUT_HEADING)]
+pub(crate) struct PlotArgs {
+    /// Write the plots as SVG files
+    #[arg(long, value_name = "DIR")]
+    plots: Option<PathBuf>,
+}
 
 /// A fault, and words, tables and pictures in their order.
 pub(crate) struct Report {
@@ -44,22 +82,6 @@ enum Part {
     Table(Table),
     /// A name, and the picture as SVG.
     Picture(String, String),
-}
-
-/// Reads the earlier run that `--compare` names, and checks that there is a place for the results: it would be a pity to
-/// learn that only at the end.
-pub(crate) fn prepare(args: &Args) -> Result<Option<Before>> {
-    for option in ["json", "html", "markdown"] {
-        let path = Path::new(args.text(option).unwrap_or_default());
-        let folder = path.parent().unwrap_or(path);
-        ensure!(
-            folder.as_os_str().is_empty() || folder.is_dir(),
-            "--{option}: there is no folder {}",
-            folder.display()
-        );
-    }
-    let before = args.text("compare").map(|file| Before::read(file, args));
-    before.transpose()
 }
 
 impl Report {
@@ -123,21 +145,25 @@ impl Report {
 
     /// Prints the report, and writes it to the files that `--json`, `--html` and `--markdown` name. The JSON also has
     /// `runs`, from which the tables were made. A fault without any figure is not printed: the process ends with it.
-    pub(crate) fn publish(&self, args: &Args, runs: &impl Serialize) -> Result<()> {
+    pub(crate) fn publish(
+        &self,
+        output: &OutputArgs,
+        invocation: &Invocation,
+        runs: &impl Serialize,
+    ) -> Result<()> {
         let parts = self.parts.iter();
         let parts: Vec<_> = parts
             .filter(|part| !matches!(part, Part::Picture(..)))
             .collect();
-        let (command, options) = args.measured();
         let json = serde_json::to_string_pretty(&json!({
-            "command": command,
-            "options": options,
+            "command": invocation.command,
+            "options": invocation.options,
             "fault": self.fault,
             "conditions": self.conditions,
             "report": parts,
             "runs": runs,
         }))?;
-        let is_json_printed = args.text("json") == Some("-");
+        let is_json_printed = output.json.as_deref() == Some("-");
         if is_json_printed {
             println!("{json}");
         } else if self.fault.is_none() || parts.iter().any(|part| matches!(part, Part::Table(_))) {
@@ -145,23 +171,29 @@ impl Report {
         }
         let page = page::page(self.fault.as_deref(), &self.conditions.line(), &self.parts);
         let files = [
-            ("json", json),
-            ("html", page),
-            ("markdown", self.render(Table::to_markdown)),
+            (&output.json, json),
+            (&output.html, page),
+            (&output.markdown, self.render(Table::to_markdown)),
         ];
-        for (option, text) in files {
-            if let Some(path) = args.text(option).filter(|path| *path != "-") {
+        for (path, text) in files {
+            if let Some(path) = path.as_ref().filter(|path| *path != "-") {
                 fs::write(path, text).with_context(|| format!("writing {path}"))?;
             }
         }
-        if let Some(folder) = args.text("plots") {
-            fs::create_dir_all(folder).with_context(|| format!("creating {folder}"))?;
-            for part in &self.parts {
-                if let Part::Picture(name, picture) = part {
-                    let path = Path::new(folder).join(format!("{name}.svg"));
-                    fs::write(&path, picture)
-                        .with_context(|| format!("writing {}", path.display()))?;
-                }
+        Ok(())
+    }
+
+    /// Writes the plots to the directory that `--plots` names.
+    pub(crate) fn write_plots(&self, args: &PlotArgs) -> Result<()> {
+        let Some(directory) = &args.plots else {
+            return Ok(());
+        };
+        fs::create_dir_all(directory)
+            .with_context(|| format!("creating {}", directory.display()))?;
+        for part in &self.parts {
+            if let Part::Picture(name, picture) = part {
+                let path = directory.join(format!("{name}.svg"));
+                fs::write(&path, picture).with_context(|| format!("writing {}", path.display()))?;
             }
         }
         Ok(())
@@ -170,20 +202,12 @@ impl Report {
     fn render(&self, layout: fn(&Table) -> String) -> String {
         let mut paragraphs: Vec<String> = self.fault.iter().cloned().collect();
         paragraphs.push(self.conditions.line());
-        let mut verdicts: Vec<bool> = Vec::new();
         for part in &self.parts {
             paragraphs.push(match part {
                 Part::Words(words) => words.clone(),
-                Part::Table(table) => {
-                    verdicts.extend(table.verdicts());
-                    layout(table)
-                }
+                Part::Table(table) => layout(table),
                 Part::Picture(..) => continue,
             });
-        }
-        if !verdicts.is_empty() {
-            let met = verdicts.iter().filter(|is_met| **is_met).count();
-            paragraphs.push(format!("{met} of {} goals are met.", verdicts.len()));
         }
         paragraphs.join("\n\n") + "\n"
     }
@@ -191,16 +215,12 @@ impl Report {
 
 #[cfg(test)]
 mod tests {
-    use super::{Found, Layout, Limit, Report, Table};
+    use super::{Found, Layout, Report, Table};
     use crate::servers::Conditions;
 
     #[test]
-    fn a_report_has_its_parts_in_order_and_counts_the_goals_that_are_met() {
-        let goals = [
-            ("start, s", "", Limit::AtMost(1.0)),
-            ("memory, MB", "", Limit::AtMost(80.0)),
-        ];
-        let layout = Layout::of_figures("figure", &["holdfast"], &goals);
+    fn a_report_keeps_its_parts_in_order_and_omits_empty_tables() {
+        let layout = Layout::of_figures("figure", &["holdfast"]);
         let mut report = Report::new(Conditions::default());
         report.say("Before the table.");
         report.show(layout.table(&[
@@ -210,11 +230,10 @@ mod tests {
         report.show(layout.table(&[]));
         let text = report.render(Table::to_markdown);
         let expected = "\n\nBefore the table.\n\n\
-             | figure | holdfast | must | met |\n\
-             |---|---:|---:|---:|\n\
-             | start, s | 1.50 | <= 1.00 s | NO |\n\
-             | memory, MB | 79.0 | <= 80.0 MB | yes |\n\n\
-             1 of 2 goals are met.\n";
+             | figure | holdfast |\n\
+             |---|---:|\n\
+             | start, s | 1.50 |\n\
+             | memory, MB | 79.0 |\n";
         assert!(text.ends_with(expected), "{text}");
     }
 }

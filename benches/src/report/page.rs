@@ -66,8 +66,7 @@ mod tests {
 
     #[test]
     fn a_page_has_everything_in_it_and_says_first_what_went_wrong() {
-        let table =
-            Layout::of_figures("a < b", &["now"], &[]).table(&[Found::one("x & y", "now", 2.0)]);
+        let table = Layout::of_figures("a < b", &["now"]).table(&[Found::one("x & y", "now", 2.0)]);
         let picture = Part::Picture("name".to_owned(), "<svg>...</svg>".to_owned());
         let page = page(
             Some("EVENTS LOST"),

@@ -1,4 +1,4 @@
-//! Tables of figures, several servers side by side: medians with their spread, ratios, and goals.
+//! Tables of figures, several servers side by side: medians with their spread, and ratios.
 
 use serde::Serialize;
 
@@ -97,44 +97,26 @@ pub(crate) fn servers(found: &[Found]) -> Vec<&'static str> {
     servers
 }
 
-/// What the median of the first server must be, by itself or as a ratio to that of the second one.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Limit {
-    AtMost(f64),
-    AtLeast(f64),
-    RatioAtMost(f64),
-    RatioAtLeast(f64),
-}
-
-/// A row, a column, and the limit of that figure.
-pub(crate) type Goal = (&'static str, &'static str, Limit);
-
-/// The columns and the goals of a table.
+/// The columns of a table.
 pub(crate) struct Layout<'a> {
     /// What the rows are.
     pub(crate) rows: &'static str,
-    /// The names of what is compared. Those after the second are lower bounds, and only their first column is shown.
+    /// The names of what is compared.
     pub(crate) servers: &'a [&'static str],
     /// Name and unit of each figure, the same for all servers.
     pub(crate) columns: &'static [&'static str],
     /// So many columns are also shown as ratios of the first server to the second.
     pub(crate) ratios: usize,
-    pub(crate) goals: &'a [Goal],
 }
 
 impl<'a> Layout<'a> {
     /// One figure in a row, whose name ends with a comma and the unit.
-    pub(crate) fn of_figures(
-        rows: &'static str,
-        servers: &'a [&'static str],
-        goals: &'a [Goal],
-    ) -> Layout<'a> {
+    pub(crate) fn of_figures(rows: &'static str, servers: &'a [&'static str]) -> Layout<'a> {
         Layout {
             rows,
             servers,
             columns: &[""],
             ratios: usize::from(servers.len() > 1),
-            goals,
         }
     }
 
@@ -157,8 +139,7 @@ impl<'a> Layout<'a> {
     fn shown(&self, place: usize) -> usize {
         match self.columns.len() {
             many if many > 1 && self.servers[place] == BEFORE => 0,
-            all if place < 2 => all,
-            _ => 1,
+            all => all,
         }
     }
 
@@ -172,10 +153,7 @@ impl<'a> Layout<'a> {
             }));
         }
         let ratios = self.columns[..self.ratios].iter();
-        head.extend(ratios.map(|column| format!("{} ratio", name_and_unit(column).0)));
-        if !self.goals.is_empty() {
-            head.extend(["must".to_owned(), "met".to_owned()]);
-        }
+        head.extend(ratios.map(|column| format!("{} ratio", without_unit(column))));
         head.iter().map(|cell| cell.trim().to_owned()).collect()
     }
 
@@ -209,52 +187,13 @@ impl<'a> Layout<'a> {
         cells
             .extend(ratios.map(|ratio| ratio.map_or_else(missing, |ratio| format!("{ratio:.2}x"))));
 
-        let goals = self.goals.iter().filter(|(row, ..)| *row == name);
-        let goals: Vec<&Goal> = goals.collect();
-        let verdicts = goals.iter().map(|(_, column, limit)| {
-            let column = self.columns.iter().position(|known| known == column)?;
-            let ours = figures[0][column]?.median;
-            Some(match limit {
-                Limit::AtMost(limit) => ours <= *limit,
-                Limit::AtLeast(limit) => ours >= *limit,
-                Limit::RatioAtMost(limit) => ratio(column)? <= *limit,
-                Limit::RatioAtLeast(limit) => ratio(column)? >= *limit,
-            })
-        });
-        let verdicts: Option<Vec<bool>> = verdicts.collect();
-        let is_met = verdicts.filter(|verdicts| !verdicts.is_empty());
-        let is_met = is_met.map(|verdicts| !verdicts.contains(&false));
-        if !self.goals.is_empty() {
-            let words: Vec<_> = goals.into_iter().map(words).collect();
-            let met = is_met.map_or("-", |is_met| if is_met { "yes" } else { "NO" });
-            cells.extend([words.join(", "), met.to_owned()]);
-        }
-        Row {
-            cells,
-            figures,
-            is_met,
-        }
+        Row { cells, figures }
     }
 }
 
-/// `p99 us` is `p99` in `us`; `us` and `ops/s` say both.
-fn name_and_unit(column: &str) -> (&str, &str) {
-    column.split_once(' ').unwrap_or((column, ""))
-}
-
-/// A goal as the table shows it.
-fn words((row, column, limit): &Goal) -> String {
-    let (name, unit) = match *column {
-        "" => ("", row.rsplit_once(", ").map_or("", |(_, unit)| unit)),
-        column => name_and_unit(column),
-    };
-    let words = match limit {
-        Limit::AtMost(limit) => format!("{name} <= {} {unit}", number(*limit)),
-        Limit::AtLeast(limit) => format!("{name} >= {} {unit}", number(*limit)),
-        Limit::RatioAtMost(limit) => format!("{name} <= {limit:.2}x"),
-        Limit::RatioAtLeast(limit) => format!("{name} >= {limit:.2}x"),
-    };
-    words.trim().to_owned()
+/// `p99 us` becomes `p99`; `us` and `ops/s` stay as they are.
+fn without_unit(column: &str) -> &str {
+    column.split_once(' ').map_or(column, |(name, _)| name)
 }
 
 /// A table that is ready to be shown.
@@ -271,18 +210,11 @@ struct Row {
     cells: Vec<String>,
     /// By server and column.
     figures: Vec<Vec<Option<Figure>>>,
-    /// None without a goal, and if a figure is missing.
-    is_met: Option<bool>,
 }
 
 impl Table {
     pub(crate) fn is_empty(&self) -> bool {
         self.rows.is_empty()
-    }
-
-    /// Whether the goals are met, for each row that can be judged.
-    pub(crate) fn verdicts(&self) -> impl Iterator<Item = bool> {
-        self.rows.iter().filter_map(|row| row.is_met)
     }
 
     pub(super) fn lines(&self) -> impl Iterator<Item = &Vec<String>> {
@@ -320,7 +252,7 @@ impl Table {
 
 #[cfg(test)]
 mod tests {
-    use super::{Figure, Found, Layout, Limit, count, number};
+    use super::{Figure, Found, Layout, count, number};
 
     #[test]
     fn the_median_of_an_even_number_lies_between_the_middle_two() {
@@ -357,27 +289,26 @@ mod tests {
     fn text_and_markdown_tables_show_every_server_with_its_spread_and_ratios() {
         let layout = Layout {
             rows: "work",
-            servers: &["holdfast", "etcd", "echo"],
+            servers: &["holdfast", "etcd"],
             columns: &["us", "p99 us"],
             ratios: 2,
-            goals: &[],
         };
         let table = layout.table(&[
             found("put", "holdfast", [20.0, 3.0]),
             found("put", "holdfast", [30.0, 3.0]),
             found("put", "etcd", [50.0, 2.0]),
-            found("get", "echo", [9.0, 1.0]),
+            found("get", "etcd", [9.0, 1.0]),
         ]);
         assert_eq!(
             table.to_markdown(),
-            "| work | holdfast us | p99 us | etcd us | p99 us | echo us | us ratio | p99 ratio |\n\
-             |---|---:|---:|---:|---:|---:|---:|---:|\n\
-             | put | 25.0 (20.0-30.0) | 3.00 | 50.0 | 2.00 | - | 0.50x | 1.50x |\n\
-             | get | - | - | - | - | 9.00 | - | - |"
+            "| work | holdfast us | p99 us | etcd us | p99 us | us ratio | p99 ratio |\n\
+             |---|---:|---:|---:|---:|---:|---:|\n\
+             | put | 25.0 (20.0-30.0) | 3.00 | 50.0 | 2.00 | 0.50x | 1.50x |\n\
+             | get | - | - | 9.00 | 1.00 | - | - |"
         );
         assert_eq!(
             table.to_text().lines().last(),
-            Some("get                  -       -        -       -     9.00         -          -")
+            Some("get                  -       -     9.00    1.00         -          -")
         );
     }
 
@@ -388,7 +319,6 @@ mod tests {
             servers: &["now", "before"],
             columns: &["events/s", "p99 ms"],
             ratios: 2,
-            goals: &[],
         };
         let table = layout.table(&[
             found("10", "now", [20.0, 3.0]),
@@ -399,48 +329,6 @@ mod tests {
             "| watchers | now events/s | p99 ms | events/s ratio | p99 ratio |\n\
              |---|---:|---:|---:|---:|\n\
              | 10 | 20.0 | 3.00 | 2.00x | 1.50x |"
-        );
-    }
-
-    #[test]
-    fn a_row_passes_only_if_it_meets_all_its_goals() {
-        let layout = Layout {
-            rows: "work",
-            servers: &["holdfast", "etcd"],
-            columns: &["us", "ops/s"],
-            ratios: 1,
-            goals: &[
-                ("put", "us", Limit::RatioAtMost(0.4)),
-                ("put", "ops/s", Limit::RatioAtLeast(2.3)),
-                ("get", "us", Limit::AtMost(1.0)),
-            ],
-        };
-        let verdict = |ours: [f64; 2]| {
-            let theirs = found("put", "etcd", [10.0, 10.0]);
-            let table = layout.table(&[found("put", "holdfast", ours), theirs]);
-            assert_eq!(table.rows[0].cells[6], "us <= 0.40x, ops/s >= 2.30x");
-            table.rows[0].is_met
-        };
-        assert_eq!(verdict([4.0, 23.0]), Some(true));
-        assert_eq!(verdict([4.1, 23.0]), Some(false));
-        assert_eq!(verdict([4.0, 22.0]), Some(false));
-        let without_etcd = layout.table(&[found("put", "holdfast", [4.0, 23.0])]);
-        assert_eq!(without_etcd.rows[0].is_met, None);
-        let without_a_goal = layout.table(&[found("list", "holdfast", [4.0, 23.0])]);
-        assert_eq!(without_a_goal.rows[0].cells[6..], ["", "-"]);
-    }
-
-    #[test]
-    fn goals_show_their_unit() {
-        let words = |row, column, limit| super::words(&(row, column, limit));
-        assert_eq!(words("get", "us", Limit::AtMost(40.0)), "us <= 40.0");
-        assert_eq!(
-            words("watch-progress", "p99 us", Limit::AtMost(5_000.0)),
-            "p99 <= 5,000 us"
-        );
-        assert_eq!(
-            words("SIGKILL, ms", "", Limit::AtMost(1_000.0)),
-            "<= 1,000 ms"
         );
     }
 }

@@ -23,6 +23,15 @@ const STATUS_PATIENCE: Duration = Duration::from_secs(1);
 const CALL_PATIENCE: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(10);
 
+/// Parses the size of a local cluster.
+pub(crate) fn member_count(text: &str) -> Result<usize, String> {
+    let count = text
+        .parse()
+        .ok()
+        .filter(|count| [1, MEMBERS].contains(count));
+    count.ok_or_else(|| format!("expected 1 or {MEMBERS}"))
+}
+
 /// A cluster on fresh data; all its members are killed when it is dropped.
 pub(crate) struct Cluster {
     side: Side,

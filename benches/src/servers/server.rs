@@ -10,9 +10,8 @@ use bytes::Bytes;
 use rustix::process::Signal;
 use tokio::runtime::Builder;
 
-use crate::args::Args;
 use crate::process::Usage;
-use crate::servers::{Program, Side, Start, etcd, program};
+use crate::servers::{Program, ServerArgs, Side, Start, program, tools};
 use crate::wire::Endpoint;
 use crate::{load, wire};
 
@@ -22,17 +21,15 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(2);
 
 /// What can be measured.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Kind {
-    /// This project's server.
     Holdfast,
-    /// The real etcd.
     Etcd,
-    /// `holdfast-bench echo`, the lower bound.
-    Echo,
     /// The resource API of this project's server.
+    #[value(skip)]
     Api,
     /// The port for etcd's clients of a server that has the resource API, too.
+    #[value(skip)]
     EtcdPort,
 }
 
@@ -47,20 +44,20 @@ impl Kind {
         match self {
             Kind::Holdfast => "holdfast",
             Kind::Etcd => "etcd",
-            Kind::Echo => "echo",
             Kind::Api => "API",
             Kind::EtcdPort => "etcd port",
         }
     }
 
-    /// Its binary. Holdfast's is the one that `--holdfast` names, or that `make bench` builds.
-    pub(crate) fn binary(self, args: &Args) -> Result<PathBuf> {
-        match self {
-            Kind::Etcd => return etcd::find(),
-            Kind::Echo => return std::env::current_exe().context("finding this program"),
-            Kind::Holdfast | Kind::Api | Kind::EtcdPort => {}
+    /// The server's binary. Holdfast's is `--holdfast`, or else the one in this program's directory.
+    pub(crate) fn binary(self, args: &ServerArgs) -> Result<PathBuf> {
+        if self == Kind::Etcd {
+            return tools::etcd();
         }
-        let binary = PathBuf::from(args.text("holdfast").unwrap_or("target/dist/holdfast"));
+        let binary = match &args.holdfast {
+            Some(binary) => binary.clone(),
+            None => std::env::current_exe()?.with_file_name("holdfast"),
+        };
         ensure!(
             binary.is_file(),
             "no binary at {}: build it (`make bench` does), or name one with --holdfast",
@@ -137,6 +134,12 @@ impl Server {
             Some([api, _]) if self.side.kind == Kind::Api => api.into(),
             _ => self.side.endpoint(self.client),
         }
+    }
+
+    /// The address of the Kubernetes API without TLS.
+    pub(crate) fn plain_api(&self) -> Result<SocketAddr> {
+        let [plain, _] = self.api.context("this server has no Kubernetes API")?;
+        Ok(plain)
     }
 
     /// Where the resource API is with TLS.
@@ -256,20 +259,13 @@ fn spawn(
 ) -> Result<Program> {
     let mut command = program::command(&side.binary)?;
     let client_url = side.endpoint(client).url();
-    match side.kind {
-        Kind::Echo => {
-            command.arg("echo").arg(format!("--listen={client}"));
-        }
-        _ => {
-            command.arg("--data-dir").arg(folder.join("data"));
-            command.arg(format!("--listen-client-urls={client_url}"));
-            command.arg(format!("--advertise-client-urls={client_url}"));
-            command.arg(format!("--listen-peer-urls=http://{peer}"));
-            command.arg("--log-level=error");
-            // A variable, because etcd and older versions of Holdfast would refuse the flag.
-            command.env("HOLDFAST_INSECURE_PEERS", "true");
-        }
-    }
+    command.arg("--data-dir").arg(folder.join("data"));
+    command.arg(format!("--listen-client-urls={client_url}"));
+    command.arg(format!("--advertise-client-urls={client_url}"));
+    command.arg(format!("--listen-peer-urls=http://{peer}"));
+    command.arg("--log-level=error");
+    // A variable, because etcd and older versions of Holdfast would refuse the flag.
+    command.env("HOLDFAST_INSECURE_PEERS", "true");
     if let Some(certificates) = &side.certificates {
         command.args(certificates.flags());
     }

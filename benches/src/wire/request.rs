@@ -8,8 +8,9 @@ use proto::etcd::etcdserverpb::watch_request::RequestUnion;
 use proto::etcd::etcdserverpb::{
     Compare, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest, WatchRequest,
 };
+use rand::Rng as _;
+use rand::rngs::SmallRng;
 
-use crate::random::Random;
 use crate::wire::{event, framed};
 
 /// Every key is a prefix and this many decimal digits.
@@ -121,7 +122,7 @@ impl Request {
     }
 
     /// Fills a put, and writes a number to the front of its value, where a watcher finds it in the event.
-    pub(crate) fn fill_stamped(&mut self, key: u64, number: u64, random: &mut Random) -> Bytes {
+    pub(crate) fn fill_stamped(&mut self, key: u64, number: u64, random: &mut SmallRng) -> Bytes {
         self.write(key, 0, random);
         for (place, length) in &self.values {
             event::stamp(&mut self.buffer[*place..*place + *length], number);
@@ -130,12 +131,12 @@ impl Request {
     }
 
     /// Writes the key's number, random bytes and the revision into their places.
-    pub(crate) fn fill(&mut self, key: u64, revision: i64, random: &mut Random) -> Bytes {
+    pub(crate) fn fill(&mut self, key: u64, revision: i64, random: &mut SmallRng) -> Bytes {
         self.write(key, revision, random);
         self.buffer.split().freeze()
     }
 
-    fn write(&mut self, key: u64, revision: i64, random: &mut Random) {
+    fn write(&mut self, key: u64, revision: i64, random: &mut SmallRng) {
         self.buffer.clear();
         self.buffer.extend_from_slice(&self.template);
         let bytes = &mut self.buffer[..];
@@ -254,14 +255,15 @@ mod tests {
     use proto::etcd::etcdserverpb::compare::TargetUnion;
     use proto::etcd::etcdserverpb::request_op::Request as Op;
     use proto::etcd::etcdserverpb::{PutRequest, RangeRequest, TxnRequest};
+    use rand::SeedableRng as _;
+    use rand::rngs::SmallRng;
 
     use super::{Request, five_bytes, key_at};
-    use crate::random::Random;
 
     #[test]
     fn an_update_request_has_the_form_that_kubernetes_sends() {
         let mut request = Request::update("/registry/pods/", 1024);
-        let mut random = Random::new(1);
+        let mut random = SmallRng::seed_from_u64(1);
         for (number, revision) in [(42, 1), (9_999_999_999, (1 << 35) - 1)] {
             let bytes = request.fill(number, revision, &mut random);
             let txn = TxnRequest::decode(&bytes[5..]).unwrap();
@@ -285,7 +287,7 @@ mod tests {
 
     #[test]
     fn a_change_holds_at_any_revision_and_a_page_ends_with_its_kind() {
-        let random = &mut Random::new(1);
+        let random = &mut SmallRng::seed_from_u64(1);
         let bytes = Request::change("/a/", 300).fill_stamped(7, 9, random);
         let txn = TxnRequest::decode(&bytes[5..]).unwrap();
         let least = Some(TargetUnion::ModRevision(-1));
@@ -310,7 +312,7 @@ mod tests {
 
     #[test]
     fn the_next_page_starts_after_the_last_key_at_the_same_revision() {
-        let bytes = Request::next_page("/a/", 500).fill(499, 77, &mut Random::new(1));
+        let bytes = Request::next_page("/a/", 500).fill(499, 77, &mut SmallRng::seed_from_u64(1));
         let page = RangeRequest::decode(&bytes[5..]).unwrap();
         assert_eq!(page.key, &b"/a/0000000499\0"[..]);
         assert_eq!(
@@ -326,7 +328,8 @@ mod tests {
 
     #[test]
     fn a_stamped_put_has_the_number_at_the_front_of_its_value() {
-        let bytes = Request::put("/a/", 16).fill_stamped(5, 1 << 33, &mut Random::new(1));
+        let bytes =
+            Request::put("/a/", 16).fill_stamped(5, 1 << 33, &mut SmallRng::seed_from_u64(1));
         let put = PutRequest::decode(&bytes[5..]).unwrap();
         assert_eq!(put.key, "/a/0000000005");
         assert_eq!(put.value[..8], (1_u64 << 33).to_le_bytes());
@@ -336,7 +339,7 @@ mod tests {
     #[test]
     fn the_buffer_is_reused_after_the_request_is_dropped() {
         let mut request = Request::put("/a/", 256);
-        let mut random = Random::new(1);
+        let mut random = SmallRng::seed_from_u64(1);
         let place = request.fill(1, 0, &mut random).as_ptr();
         let again = (0..50)
             .filter(|key| request.fill(*key, 0, &mut random).as_ptr() == place)

@@ -5,20 +5,19 @@
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::Command;
-use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use holdfast_client::Client;
 use holdfast_testing::Server;
 use proto::etcd::etcdserverpb::kv_client::KvClient;
 use proto::etcd::etcdserverpb::{PutRequest, RangeRequest};
+use testkit::check;
+use testkit::eventually;
 use tokio::sync::Mutex;
 use tonic::transport::{Channel, Endpoint};
 
 /// Held by every test: threads and open files are counted for the whole process.
 static ALONE: Mutex<()> = Mutex::const_new(());
-
-const PATIENCE: Duration = Duration::from_secs(10);
 
 /// What [`threads`] counts if there is no server: the thread that starts the tests.
 const OWN_THREADS: usize = 1;
@@ -36,19 +35,17 @@ fn open_files() -> usize {
 
 /// The last thread of a server may still be ending when the server is gone.
 fn wait_for(what: &str, expected: usize, count: fn() -> usize) {
-    let since = Instant::now();
-    while count() != expected {
+    eventually(&format!("{expected} {what}"), || {
         let found = count();
-        assert!(since.elapsed() < PATIENCE, "{found} {what}, not {expected}");
-        thread::sleep(Duration::from_millis(5));
-    }
+        check(found == expected, found)
+    });
 }
 
 /// Sends a request to the Kubernetes API.
 fn ask(server: &Server, path: &str) -> TcpStream {
     let host = server.api().replace("http://", "");
     let mut stream = TcpStream::connect(&host).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(testkit::TIMEOUT)).unwrap();
     write!(
         stream,
         "GET {path} HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n\r\n"
@@ -74,32 +71,21 @@ fn eight_servers_start_at_once_serve_both_apis_and_leave_nothing_behind() {
     // The server of the test before may be ending still.
     wait_for("threads", OWN_THREADS, threads);
     // The first server reads the schemas, and opens what stays open for as long as the process runs.
-    let since = Instant::now();
-    let first = Server::start();
-    eprintln!("the first server was ready after {:?}", since.elapsed());
-    drop(first);
+    drop(Server::start());
     wait_for("threads", OWN_THREADS, threads);
     let files_before = open_files();
 
     let servers = thread::scope(|scope| {
-        let starting = [(); 8].map(|()| {
-            scope.spawn(|| {
-                let since = Instant::now();
-                (Server::start(), since.elapsed())
-            })
-        });
+        let starting = [(); 8].map(|()| scope.spawn(Server::start));
         starting.map(|starting| starting.join().unwrap())
     });
-    let slowest = servers.iter().map(|(_, took)| *took).max().unwrap();
-    eprintln!("eight servers were ready after {slowest:?}");
-    assert!(slowest < PATIENCE, "{slowest:?}");
 
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .unwrap();
     runtime.block_on(async {
-        for (number, (server, _)) in servers.iter().enumerate() {
+        for (number, server) in servers.iter().enumerate() {
             let answer = get(server, "/api/v1/namespaces/default");
             assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
             let put = PutRequest {
@@ -109,7 +95,7 @@ fn eight_servers_start_at_once_serve_both_apis_and_leave_nothing_behind() {
             };
             connect(server).await.put(put).await.unwrap();
         }
-        for (number, (server, _)) in servers.iter().enumerate() {
+        for (number, server) in servers.iter().enumerate() {
             let range = RangeRequest {
                 key: "number".into(),
                 ..RangeRequest::default()
@@ -166,7 +152,7 @@ fn neither_rocksdb_nor_an_allocator_comes_along() {
 }
 
 #[tokio::test]
-async fn who_takes_one_port_for_the_other_is_told() {
+async fn wrong_port_returns_a_helpful_error() {
     let _alone = ALONE.lock().await;
     let server = Server::start();
     let client = Client::connect(server.api()).await.unwrap();

@@ -3,13 +3,15 @@
 use std::future::{pending, ready};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use holdfast_client::{Client, Controller, Error, Item, KeyValue, Keys, Outcome};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::JoinHandle;
 
-use super::servers::{Kind, PATIENCE, Servers};
+use super::servers::{self, Kind};
+use testkit::check;
+use testkit::eventually_async;
 
 type Number = Item<u32, u32>;
 
@@ -51,11 +53,10 @@ struct Runs {
 impl Runs {
     /// What was written is seen in the store a moment before it is counted.
     async fn await_changes(&self, count: usize) {
-        let until = Instant::now() + PATIENCE;
-        while self.changes.load(Ordering::Relaxed) != count {
-            assert!(Instant::now() < until, "{:?}", self.changes);
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        eventually_async(&format!("{count} changes"), async || {
+            self.changes.load(Ordering::Relaxed) == count
+        })
+        .await;
     }
 }
 
@@ -68,7 +69,7 @@ struct Process {
 fn start(client: &Client) -> Process {
     let runs = Arc::new(Runs::default());
     let (stop, stopped) = oneshot::channel();
-    let controller = Controller::new(client, "numbers").take_over_after(Duration::from_secs(30));
+    let controller = Controller::new(client, "numbers").take_over_after(10 * testkit::TIMEOUT);
     let work = runs.clone();
     let ended = tokio::spawn(async move {
         let reconcile = |item| copy(item, work.clone());
@@ -79,29 +80,22 @@ fn start(client: &Client) -> Process {
 
 /// Waits until what is equals what should be.
 async fn agree(client: &Client) {
-    let until = Instant::now() + PATIENCE;
-    loop {
-        let read = async |prefix: &str| -> Vec<_> {
-            let list = client.list(Keys::prefix(prefix)).await.unwrap();
-            let pair = |kv: KeyValue| (kv.key.slice(prefix.len()..), kv.value);
-            list.kvs.into_iter().map(pair).collect()
-        };
-        let (desired, actual) = (
-            read("numbers/desired/").await,
-            read("numbers/actual/").await,
-        );
-        if desired == actual {
-            return;
-        }
-        assert!(Instant::now() < until, "{desired:?} {actual:?}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    let read = async |prefix: &str| -> Vec<_> {
+        let list = client.list(Keys::prefix(prefix)).await.unwrap();
+        let pair = |kv: KeyValue| (kv.key.slice(prefix.len()..), kv.value);
+        list.kvs.into_iter().map(pair).collect()
+    };
+    eventually_async("the desired state", async || {
+        let desired = read("numbers/desired/").await;
+        let actual = read("numbers/actual/").await;
+        check(desired == actual, (desired, actual))
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_process_does_everything_and_the_next_takes_over_at_once() {
-    let servers = Servers::start(Kind::Holdfast, 1).await;
-    let client = servers.client().await;
+async fn one_process_reconciles_and_a_clean_stop_hands_over_to_the_next() {
+    let (_cluster, client) = servers::start(Kind::Holdfast, 1).await;
     for number in 0..20 {
         let key = format!("numbers/desired/{number}");
         client.put(key, number.to_string()).await.unwrap();
@@ -117,12 +111,10 @@ async fn one_process_does_everything_and_the_next_takes_over_at_once() {
     assert!(second.runs.seen.lock().unwrap().is_empty(), "it only waits");
 
     // A clean stop lets the next one in long before the lease would end.
-    let began = Instant::now();
     first.stop.send(()).unwrap();
     assert_eq!(first.ended.await.unwrap(), Ok(()));
     client.put("numbers/desired/3", "34").await.unwrap();
     agree(&client).await;
-    assert!(began.elapsed() < Duration::from_secs(25));
     second.runs.await_changes(1).await;
     second.stop.send(()).unwrap();
     assert_eq!(second.ended.await.unwrap(), Ok(()));
@@ -131,19 +123,17 @@ async fn one_process_does_everything_and_the_next_takes_over_at_once() {
 }
 
 #[tokio::test]
-async fn what_is_unreadable_is_not_taken_for_gone() {
-    let servers = Servers::start(Kind::Holdfast, 1).await;
-    let client = servers.client().await;
+async fn an_undecodable_value_is_not_treated_as_deleted() {
+    let (_cluster, client) = servers::start(Kind::Holdfast, 1).await;
     client.put("numbers/desired/a", "7").await.unwrap();
     let process = start(&client);
     agree(&client).await;
     client.put("numbers/desired/a", "no number").await.unwrap();
     client.put("numbers/desired/b", "8").await.unwrap();
-    let until = Instant::now() + PATIENCE;
-    while client.get("numbers/actual/b").await.unwrap().is_none() {
-        assert!(Instant::now() < until);
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    eventually_async("b to be reconciled", async || {
+        client.get("numbers/actual/b").await.unwrap()
+    })
+    .await;
     let kept = client.get("numbers/actual/a").await.unwrap().unwrap();
     assert_eq!(kept.value, "7");
     process.stop.send(()).unwrap();
@@ -152,8 +142,7 @@ async fn what_is_unreadable_is_not_taken_for_gone() {
 
 #[tokio::test]
 async fn it_also_stops_cleanly_if_it_loses_the_leadership_meanwhile() {
-    let servers = Servers::start(Kind::Holdfast, 1).await;
-    let client = servers.client().await;
+    let (_cluster, client) = servers::start(Kind::Holdfast, 1).await;
     client.put("numbers/desired/a", "7").await.unwrap();
     let controller = Controller::new(&client, "numbers").take_over_after(Duration::from_secs(3));
     let (stop, stopped) = oneshot::channel::<()>();
@@ -171,14 +160,15 @@ async fn it_also_stops_cleanly_if_it_loses_the_leadership_meanwhile() {
     for lease in client.leases().await.unwrap() {
         client.lease_revoke(lease).await.unwrap();
     }
-    let ended = tokio::time::timeout(PATIENCE, process).await.unwrap();
+    let ended = tokio::time::timeout(testkit::TIMEOUT, process)
+        .await
+        .unwrap();
     assert_eq!(ended.unwrap(), Ok(()));
 }
 
 #[tokio::test]
 async fn a_name_that_is_gone_is_not_repeated() {
-    let servers = Servers::start(Kind::Holdfast, 1).await;
-    let client = servers.client().await;
+    let (_cluster, client) = servers::start(Kind::Holdfast, 1).await;
     client.put("numbers/desired/gone", "1").await.unwrap();
     client.put("numbers/desired/kept", "2").await.unwrap();
     let (tell, mut seen) = mpsc::unbounded_channel();
@@ -205,8 +195,7 @@ async fn a_name_that_is_gone_is_not_repeated() {
 
 #[tokio::test]
 async fn a_report_that_was_written_does_not_count_as_not_done() {
-    let servers = Servers::start(Kind::Holdfast, 1).await;
-    let client = servers.client().await;
+    let (_cluster, client) = servers::start(Kind::Holdfast, 1).await;
     client.put("numbers/desired/a", "7").await.unwrap();
     let (tell, mut told) = mpsc::unbounded_channel();
     let reconcile = |mut item: Item<u32, f64>| {

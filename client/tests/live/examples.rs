@@ -3,9 +3,9 @@
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::Instant;
 
-use super::servers::{Kind, PATIENCE, Servers};
+use super::servers::{self, Kind};
+use testkit::eventually;
 
 /// A running example; killed when it is dropped.
 struct Program(Child);
@@ -27,23 +27,17 @@ fn run(name: &str, arguments: &[&str], folder: &Path) -> Program {
 
 #[tokio::test]
 async fn the_controller_of_the_readme_writes_and_removes_files() {
-    let servers = Servers::start(Kind::Holdfast, 1).await;
-    let client = servers.client().await;
+    let (cluster, client) = servers::start(Kind::Holdfast, 1).await;
     let folder = tempfile::tempdir().unwrap();
-    let mut controller = run("controller", &[&servers.endpoints()[0]], folder.path());
-    let until = Instant::now() + PATIENCE;
+    let mut controller = run("controller", &[&cluster.clients[0]], folder.path());
     let page = folder.path().join("pages/hello.txt");
     let wish = r#"{"text": "Hello"}"#;
     client.put("pages/desired/hello", wish).await.unwrap();
-    while std::fs::read_to_string(&page).ok().as_deref() != Some("Hello") {
-        assert!(Instant::now() < until);
-        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-    }
+    eventually("the page", || {
+        std::fs::read_to_string(&page).is_ok_and(|text| text == "Hello")
+    });
     client.delete("pages/desired/hello").await.unwrap();
-    while page.exists() {
-        assert!(Instant::now() < until);
-        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-    }
+    eventually("the page to be removed", || !page.exists());
     let pid = controller.0.id().to_string();
     let interrupted = Command::new("kill").args(["-INT", &pid]).status();
     assert!(interrupted.unwrap().success());
@@ -61,10 +55,9 @@ fn the_readme_has_the_code_of_the_controller() {
 
 #[tokio::test]
 async fn follow_prints_the_state_and_every_change() {
-    let servers = Servers::start(Kind::Holdfast, 1).await;
-    let client = servers.client().await;
+    let (cluster, client) = servers::start(Kind::Holdfast, 1).await;
     client.put("config/a", "1").await.unwrap();
-    let arguments = [&servers.endpoints()[0], "config/"];
+    let arguments = [&cluster.clients[0], "config/"];
     let mut follow = run("follow", &arguments, Path::new("."));
     let mut lines = BufReader::new(follow.0.stdout.take().unwrap()).lines();
     let mut line = || lines.next().unwrap().unwrap();

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use holdfast_client::{Client, Error, Event, Keys, Outcome, Update, Watch, WatchOptions};
 use tokio::task::JoinSet;
 
 use super::locks::Holders;
-use super::servers::{Kind, PATIENCE, Servers};
+use super::servers::{self, Kind};
+use testkit::eventually_async;
 
 const KILLS: usize = 50;
 
@@ -51,8 +52,7 @@ async fn read(mut watch: Watch, revision: i64) -> Vec<Event> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fifty_killed_leaders_cost_no_change_and_give_no_lock_twice() {
-    let mut servers = Servers::start(Kind::Holdfast, 3).await;
-    let client = servers.client().await;
+    let (mut cluster, client) = servers::start(Kind::Holdfast, 3).await;
     let watch = client.watch(Keys::prefix("data/")).await.unwrap();
     let first = watch.revision() + 1;
     let last = Arc::new(tokio::sync::watch::Sender::new(i64::MAX));
@@ -83,7 +83,11 @@ async fn fifty_killed_leaders_cost_no_change_and_give_no_lock_twice() {
     let is_over = Arc::new(AtomicBool::new(false));
     let mut writers = JoinSet::new();
     for writer in 0..4 {
-        writers.spawn(write(servers.client().await, writer, is_over.clone()));
+        writers.spawn(write(
+            servers::connect(&cluster).await,
+            writer,
+            is_over.clone(),
+        ));
     }
     let holders = Arc::new(Holders::default());
     let mut lockers = JoinSet::new();
@@ -91,21 +95,23 @@ async fn fifty_killed_leaders_cost_no_change_and_give_no_lock_twice() {
         lockers.spawn(
             holders
                 .clone()
-                .compete(servers.client().await, is_over.clone()),
+                .compete(servers::connect(&cluster).await, is_over.clone()),
         );
     }
 
-    let began = Instant::now();
     for _ in 0..KILLS {
-        let leader = servers.leader().await;
-        servers.kill_and_restart(leader).await;
+        // The clients run on the other threads meanwhile.
+        tokio::task::block_in_place(|| {
+            let leader = cluster.leader();
+            cluster.kill(leader);
+            cluster.restart(leader);
+        });
     }
-    eprintln!("{KILLS} leaders killed in {:?}", began.elapsed());
     // On a slow machine, hardly any leader lives long enough to give out a lock.
-    while holders.count.load(Ordering::Relaxed) <= 3 {
-        assert!(began.elapsed() < 10 * PATIENCE, "hardly any lock");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    eventually_async("some locks", async || {
+        holders.count.load(Ordering::Relaxed) > 3
+    })
+    .await;
     is_over.store(true, Ordering::Relaxed);
     let acknowledged: usize = writers.join_all().await.into_iter().sum();
     lockers.join_all().await;
@@ -120,7 +126,7 @@ async fn fifty_killed_leaders_cost_no_change_and_give_no_lock_twice() {
         }
     };
     last.send_replace(now);
-    let told = tokio::time::timeout(PATIENCE, reading)
+    let told = tokio::time::timeout(testkit::TIMEOUT, reading)
         .await
         .unwrap()
         .unwrap();

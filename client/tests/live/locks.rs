@@ -2,12 +2,13 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use holdfast_client::{Client, Lock, Op, Txn};
 
 use super::kills::{Count, assert_passing};
-use super::servers::{Kind, PATIENCE, Servers};
+use super::servers::{self, Kind};
+use testkit::eventually_async;
 
 const NAME: &str = "locks/one";
 
@@ -70,8 +71,7 @@ impl Holders {
 }
 
 async fn works(kind: Kind) {
-    let servers = Servers::start(kind, 1).await;
-    let client = servers.client().await;
+    let (_cluster, client) = servers::start(kind, 1).await;
     let ttl = Duration::from_secs(5);
     let first = client.lock(NAME, ttl).await.unwrap();
     let waiting = tokio::spawn({
@@ -79,17 +79,13 @@ async fn works(kind: Kind) {
         async move { client.lock(NAME, ttl).await.unwrap() }
     });
     // The second one stands in the queue.
-    let until = Instant::now() + PATIENCE;
-    while client
-        .list(holdfast_client::Keys::prefix("locks/one/"))
-        .await
-        .unwrap()
-        .count
-        < 2
-    {
-        assert!(Instant::now() < until);
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    eventually_async("the second waiter", async || {
+        let queue = client
+            .list(holdfast_client::Keys::prefix("locks/one/"))
+            .await;
+        queue.unwrap().count == 2
+    })
+    .await;
     assert!(!waiting.is_finished() && !first.is_lost());
     let held = |lock: &Lock| Txn::new().when(lock.held());
     assert!(client.txn(held(&first)).await.unwrap().succeeded);
@@ -122,8 +118,7 @@ async fn a_lock_of_etcd_goes_to_the_next_and_says_when_it_is_lost() {
 
 #[tokio::test]
 async fn an_election_tells_who_leads() {
-    let servers = Servers::start(Kind::Holdfast, 1).await;
-    let client = servers.client().await;
+    let (_cluster, client) = servers::start(Kind::Holdfast, 1).await;
     let mut leaders = client.observe("elections/e");
     assert_eq!(leaders.next().await, Ok(None));
     let ttl = Duration::from_secs(5);

@@ -1,6 +1,6 @@
 //! The client with real servers: one node, three whose leader is killed again and again, and the real etcd.
 //!
-//! `make tests-built` builds both servers. `HOLDFAST_BIN` and `ETCD` name other ones.
+//! `make test-build` provides both servers. `HOLDFAST_BIN` and `ETCD` name other ones.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod controllers;

@@ -3,16 +3,15 @@
 use holdfast_client::Keys;
 use tokio::runtime::Runtime;
 
-use crate::servers::{Kind, Servers};
+use crate::servers::{self, Kind};
 
 #[test]
 fn a_client_outlives_the_runtime_that_made_it() {
     let first = Runtime::new().unwrap();
-    let (servers, client) = first.block_on(async {
-        let servers = Servers::start(Kind::Holdfast, 1).await;
-        let client = servers.client().await;
+    let (cluster, client) = first.block_on(async {
+        let (cluster, client) = servers::start(Kind::Holdfast, 1).await;
         client.put("a", "1").await.unwrap();
-        (servers, client)
+        (cluster, client)
     });
     drop(first);
     Runtime::new().unwrap().block_on(async {
@@ -24,5 +23,5 @@ fn a_client_outlives_the_runtime_that_made_it() {
         client.put("a", "3").await.unwrap();
         watch.next().await.unwrap();
     });
-    drop(servers);
+    drop(cluster);
 }

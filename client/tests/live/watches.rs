@@ -5,7 +5,7 @@ use std::time::Duration;
 use holdfast_client::{Client, Keys, Update};
 
 use super::proxy::Proxy;
-use super::servers::{Kind, PATIENCE, Servers};
+use super::servers::{self, Kind};
 
 /// Watches that are cut at the same time, and how often each of them is.
 const WATCHES: usize = 4;
@@ -26,7 +26,7 @@ async fn read_and_cut(server: String, prefix: &'static str) {
     });
     let mut next = 0;
     for cut in 0..CUTS {
-        let update = tokio::time::timeout(PATIENCE, watch.next()).await;
+        let update = tokio::time::timeout(testkit::TIMEOUT, watch.next()).await;
         let update = update.unwrap_or_else(|_| panic!("nothing after {next} and {cut} cuts"));
         match update.unwrap() {
             Update::Changes(events) => {
@@ -44,9 +44,9 @@ async fn read_and_cut(server: String, prefix: &'static str) {
 }
 
 async fn a_thousand_cuts(kind: Kind) {
-    let servers = Servers::start(kind, 1).await;
+    let (cluster, _) = servers::start(kind, 1).await;
     let watches = ["a/", "b/", "c/", "d/"].map(|prefix| {
-        let server = servers.endpoints()[0].clone();
+        let server = cluster.clients[0].replace("http://", "");
         tokio::spawn(read_and_cut(server, prefix))
     });
     assert_eq!(watches.len(), WATCHES);

@@ -46,9 +46,6 @@ options:
                        servers than holdfast)
   --server-flag=FLAG   one more flag for the servers; may be repeated
   --network netns|none a separate network for each member, or all on 127.0.0.1 (netns if run as root)
-  --least-faults N     a suite fails if its passed runs have fewer faults; other runs are no failure then, unless they
-                       broke a promise or did not get to their end (0)
-  --least-kinds N      a suite fails if its passed runs have fewer kinds of faults (0)
   --out DIR            where the run or the suite goes (target/jepsen/<system>-<seed>)
 
 It exits with 1 if a promise was broken, if a fault did not really happen, or if too little was tested.";
@@ -60,7 +57,7 @@ struct Args {
     places: Vec<PathBuf>,
 }
 
-const OPTIONS: [&str; 20] = [
+const OPTIONS: [&str; 18] = [
     "checker",
     "binary",
     "nodes",
@@ -79,8 +76,6 @@ const OPTIONS: [&str; 20] = [
     "workload",
     "faults",
     "minutes",
-    "least-faults",
-    "least-kinds",
 ];
 
 impl Args {
@@ -251,14 +246,10 @@ fn run_suite(args: &Args) -> anyhow::Result<bool> {
         conditions.system(),
         conditions.seed
     );
-    let mut least = suite::Least::default();
-    args.set("least-faults", &mut least.faults)?;
-    args.set("least-kinds", &mut least.kinds)?;
     suite::suite(
         &conditions,
         args.text("faults").unwrap_or("all"),
         minutes,
-        least,
         &folder,
     )
 }

@@ -260,7 +260,6 @@ pub(crate) fn version(binary: &Path) -> anyhow::Result<String> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Instant;
 
     use super::*;
 
@@ -281,12 +280,10 @@ mod tests {
         };
         let (mut cluster, _world) = Cluster::new(&shape)?;
         cluster.forgive(0);
-        let since = Instant::now();
-        while cluster.alarming.is_empty() {
-            ensure!(since.elapsed().as_secs() < 20, "nobody noticed");
-            cluster.restart(&[0])?;
-            std::thread::sleep(Duration::from_millis(5));
-        }
+        testkit::eventually("an alarm", || {
+            cluster.restart(&[0]).unwrap();
+            !cluster.alarming.is_empty()
+        });
         Ok(())
     }
 }

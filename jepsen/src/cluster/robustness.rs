@@ -205,7 +205,7 @@ impl Checker {
             .spawn()
             .with_context(|| {
                 let program = program.display();
-                format!("cannot start {program}, which `make robustness-checker` builds")
+                format!("cannot start {program}, which `.ci/tools.sh robustness` builds")
             })?;
         let input = process.stdin.take().context("no input")?;
         let output = BufReader::new(process.stdout.take().context("no output")?).lines();

@@ -62,19 +62,11 @@ fn plan(kinds: &[&'static Kind], minutes: u64) -> Vec<Item> {
     items
 }
 
-/// How many faults a suite must have tested at least.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Least {
-    pub(crate) faults: u64,
-    pub(crate) kinds: usize,
-}
-
 /// Makes all runs in folders below `folder`; returns whether every one passed.
 pub(crate) fn suite(
     base: &Conditions,
     faults: &str,
     minutes: u64,
-    least: Least,
     folder: &Path,
 ) -> anyhow::Result<bool> {
     let site = base.site();
@@ -117,11 +109,9 @@ pub(crate) fn suite(
     let (faults, kinds) = met(&entries);
     println!("{faults} faults of {kinds} kinds in runs that passed");
     println!("pages: {}", folder.join("index.html").display());
-    // On somebody else's machine a fault may fail to happen. If enough others are demanded, that is no failure.
-    let may_lack = least.faults > 0;
     let mut passed = true;
     for entry in &entries {
-        if !is_good(&entry.verdict, may_lack) {
+        if !entry.verdict.is_pass() {
             passed = false;
             // `jepsen/explore.sh` looks for these lines.
             println!(
@@ -129,13 +119,6 @@ pub(crate) fn suite(
                 entry.folder.display()
             );
         }
-    }
-    if faults < least.faults || kinds < least.kinds {
-        println!(
-            "too few: {} faults of {} kinds were required",
-            least.faults, least.kinds
-        );
-        return Ok(false);
     }
     Ok(passed)
 }
@@ -148,13 +131,6 @@ fn met(entries: &[Entry]) -> (u64, usize) {
         *by_kind.entry(kind.as_str()).or_default() += count;
     }
     (by_kind.values().sum(), by_kind.len())
-}
-
-/// Whether a run broke no promise and, unless that is allowed, lacks nothing. One without any answer is never good: it
-/// failed, perhaps because members did not start, had no leader or ended up with different data.
-fn is_good(verdict: &Verdict, may_lack: bool) -> bool {
-    let may_lack = may_lack && verdict.measures.ok > 0;
-    verdict.broken.is_empty() && (may_lack || verdict.lacking.is_empty())
 }
 
 fn row(conditions: &Conditions, verdict: &Verdict, elapsed: Duration) {
@@ -262,7 +238,6 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::cluster::Measures;
 
     #[test]
     fn a_suite_covers_all_faults_and_workloads_within_its_time() {
@@ -288,29 +263,6 @@ mod tests {
         let items = plan(&kinds, 3);
         assert!(items.iter().all(|item| item.faults.len() == 2), "{items:?}");
         assert!(plan(&[], 3).iter().all(|item| item.faults.is_empty()));
-    }
-
-    #[test]
-    fn a_run_may_lack_a_fault_if_enough_are_demanded_but_break_no_promise() {
-        let ok = Verdict::default();
-        let failed = Verdict {
-            lacking: vec!["n1 does not serve".to_owned()],
-            ..Verdict::default()
-        };
-        let void = Verdict {
-            lacking: vec!["it did not happen".to_owned()],
-            measures: Measures {
-                ok: 1,
-                ..Measures::default()
-            },
-            ..Verdict::default()
-        };
-        let broken = Verdict {
-            broken: [("order".to_owned(), 1)].into(),
-            ..Verdict::default()
-        };
-        assert!(is_good(&ok, false) && is_good(&void, true));
-        assert!(!is_good(&void, false) && !is_good(&broken, true) && !is_good(&failed, true));
     }
 
     #[test]

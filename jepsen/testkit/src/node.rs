@@ -5,15 +5,25 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 pub use rustix::process::Signal;
 use rustix::process::{Pid, kill_process};
 
-use crate::{free_port, holdfast};
+use crate::{TIMEOUT, eventually, free_port, holdfast};
 
-/// How long a test waits for something that must happen.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// What both servers log when they are ready.
+pub(crate) const READY: &str = "ready to serve client requests";
+
+/// The command for `program`, behind a wrapper command if there is one.
+pub(crate) fn command(wrapper: &[&str], program: &Path) -> Command {
+    let Some((first, arguments)) = wrapper.split_first() else {
+        return Command::new(program);
+    };
+    let mut command = Command::new(first);
+    command.args(arguments).arg(program);
+    command
+}
 
 /// A started server. It is killed when it is dropped.
 pub struct Node {
@@ -40,20 +50,13 @@ impl Node {
     /// The same, but started by another program, which replaces itself with the node.
     pub fn start_under(wrapper: &[&str], data_dir: &Path, flags: &[&str]) -> Self {
         let mut node = Self::launch(wrapper, data_dir, flags);
-        node.wait_for_log("ready to serve client requests");
+        node.wait_for_log(READY);
         node
     }
 
     /// Starts Holdfast, which may end by itself.
     pub fn launch(wrapper: &[&str], data_dir: &Path, flags: &[&str]) -> Self {
-        let mut command = match wrapper {
-            [] => Command::new(holdfast()),
-            [program, arguments @ ..] => {
-                let mut command = Command::new(program);
-                command.args(arguments).arg(holdfast());
-                command
-            }
-        };
+        let mut command = command(wrapper, &holdfast());
         let client = format!("http://127.0.0.1:{}", free_port());
         Self::serve(&mut command, data_dir, &client, flags)
     }
@@ -86,7 +89,7 @@ impl Node {
         Self::serve(&mut command, data_dir, client, flags)
     }
 
-    fn serve(
+    pub(crate) fn serve(
         command: &mut Command,
         data_dir: &Path,
         client: &str,
@@ -104,11 +107,10 @@ impl Node {
 
     /// Runs a command that becomes a node with this endpoint and folder.
     pub fn spawn(command: &mut Command, endpoint: String, data_dir: &Path) -> Self {
+        command.stdout(Stdio::null()).stderr(Stdio::piped());
         let mut child = command
-            .stdout(Stdio::null())
-            .stderr(Stdio::piped())
             .spawn()
-            .unwrap();
+            .unwrap_or_else(|error| panic!("cannot run {command:?}: {error}"));
         let (lines, log) = channel();
         let stderr = child.stderr.take().unwrap();
         std::thread::spawn(move || {
@@ -132,7 +134,7 @@ impl Node {
         if let Some(line) = self.seen.iter().find(|line| line.contains(text)) {
             return line.clone();
         }
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             match self.log.recv_timeout(left) {
@@ -153,14 +155,10 @@ impl Node {
 
     /// Asks again and again whether the server is ready. It must not end meanwhile.
     pub fn wait_until(&mut self, mut is_ready: impl FnMut() -> bool) {
-        let deadline = Instant::now() + PATIENCE;
-        while !is_ready() {
-            assert!(
-                !self.has_ended() && Instant::now() < deadline,
-                "the server does not become ready"
-            );
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        eventually("the server to be ready", || {
+            assert!(!self.has_ended(), "the server has exited");
+            is_ready()
+        });
     }
 
     /// The log lines so far that contain `text`.
@@ -177,8 +175,8 @@ impl Node {
 
     /// Waits until it serves (true) or has ended.
     pub fn serves(&mut self) -> bool {
-        while let Ok(line) = self.log.recv_timeout(PATIENCE) {
-            let is_ready = line.contains("ready to serve client requests");
+        while let Ok(line) = self.log.recv_timeout(TIMEOUT) {
+            let is_ready = line.contains(READY);
             self.seen.push(line);
             if is_ready {
                 return true;
@@ -189,7 +187,7 @@ impl Node {
 
     /// Waits until it ends by itself; gives the exit code and all log lines.
     pub fn wait(mut self) -> (Option<i32>, Vec<String>) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             match self.log.recv_timeout(left) {
@@ -215,10 +213,8 @@ impl Node {
     pub fn signal(&self, signal: Signal) {
         let pid = Pid::from_raw(i32::try_from(self.child.id()).unwrap()).unwrap();
         kill_process(pid, signal).unwrap();
-        let deadline = Instant::now() + Duration::from_secs(10);
-        while signal == Signal::STOP && !self.is_stopped() {
-            assert!(Instant::now() < deadline, "it did not stop");
-            std::thread::sleep(Duration::from_millis(1));
+        if signal == Signal::STOP {
+            eventually("all threads to stop", || self.is_stopped());
         }
     }
 

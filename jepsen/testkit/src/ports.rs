@@ -75,6 +75,11 @@ fn listen(port: u16) -> io::Result<TcpListener> {
     TcpListener::bind((Ipv4Addr::LOCALHOST, port))
 }
 
+/// The first of the ports that `holdfast dev` needs.
+pub fn free_base_port() -> u16 {
+    free_ports(30).unwrap()
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;

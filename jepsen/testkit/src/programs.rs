@@ -14,10 +14,13 @@ pub fn holdfast() -> PathBuf {
 pub fn built(name: &str) -> PathBuf {
     // A test is target/<profile>/deps/<test>, and a program is target/<profile>/<name>.
     let test = env::current_exe().unwrap();
-    existing(test.ancestors().nth(2).unwrap().join(name), "tests-built")
+    existing(
+        test.ancestors().nth(2).unwrap().join(name),
+        "`make test-build` builds it",
+    )
 }
 
-/// The folder that the Makefile puts other people's programs into.
+/// The folder that `.ci/tools.sh` puts other people's programs into.
 #[must_use]
 pub fn tools() -> PathBuf {
     let usual = || PathBuf::from(var_os("HOME").unwrap()).join(".cache/holdfast");
@@ -25,20 +28,22 @@ pub fn tools() -> PathBuf {
     cache.join("tools")
 }
 
-/// A program that the Makefile installs, such as `etcd` or `kubectl`. `ETCD` names another etcd.
+/// A program that `.ci/tools.sh` installs, such as `etcd` or `kubectl`. `ETCD` names another etcd.
 #[must_use]
 pub fn tool(name: &str) -> PathBuf {
     match (name, var_os("ETCD")) {
         ("etcd", Some(chosen)) => chosen.into(),
-        _ => existing(tools().join("bin").join(name), "tools"),
+        _ => existing(tools().join("bin").join(name), "`.ci/tools.sh` installs it"),
     }
 }
 
-fn existing(path: PathBuf, target: &str) -> PathBuf {
-    let shown = path.display();
-    assert!(
-        path.exists(),
-        "{shown} is missing: run `make {target}` once"
-    );
+/// The real etcdctl.
+#[must_use]
+pub fn etcdctl() -> PathBuf {
+    tool("etcdctl")
+}
+
+fn existing(path: PathBuf, hint: &str) -> PathBuf {
+    assert!(path.exists(), "{} is missing: {hint}", path.display());
     path
 }

@@ -5,6 +5,10 @@
 
 use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use rand::rngs::StdRng;
+use rand::{RngCore, SeedableRng};
 
 /// The seed of each test in `make test`.
 const FIXED: u64 = 15;
@@ -42,4 +46,12 @@ pub fn seeds(runs: u64) -> Range<u64> {
 /// The same as [`seeds`], but each one is printed before its run. So a test that fails has printed the bad one last.
 pub fn each_seed(runs: u64) -> impl Iterator<Item = u64> {
     seeds(runs).inspect(|seed| eprintln!("SEED={seed}"))
+}
+
+/// Bytes that do not compress. Each call returns different ones.
+pub fn noise(length: usize) -> Vec<u8> {
+    static CALLS: AtomicU64 = AtomicU64::new(0);
+    let mut bytes = vec![0; length];
+    StdRng::seed_from_u64(CALLS.fetch_add(1, Ordering::Relaxed)).fill_bytes(&mut bytes);
+    bytes
 }

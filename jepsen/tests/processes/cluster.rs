@@ -1,7 +1,6 @@
 //! Tests of the cluster harness with the real etcd: a correct cluster passes, and deliberate errors are found.
 //!
-//! `make etcd` builds etcd; `ETCD` names another one. Run the tests with
-//! `cargo test --workspace --test processes cluster -- --ignored`: they take some minutes, and most need root.
+//! `ETCD` names another etcd. Most of the tests need root.
 
 use std::path::Path;
 
@@ -21,7 +20,7 @@ fn rules(verdict: &Verdict) -> Vec<&str> {
 }
 
 #[test]
-#[ignore = "20 seconds, root and a real etcd: cargo test --workspace --test processes cluster -- --ignored --test-threads 1 --nocapture"]
+#[ignore = "make test-long PARTS=controls"]
 fn etcd_passes_with_faults_but_not_if_stale_reads_count_as_linearizable() -> anyhow::Result<()> {
     let folder = tempfile::tempdir()?;
     let verdict = make(folder.path(), 20, &["kill-leader", "part-leader"])?;
@@ -46,7 +45,7 @@ fn etcd_passes_with_faults_but_not_if_stale_reads_count_as_linearizable() -> any
 }
 
 #[test]
-#[ignore = "12 seconds, root and a real etcd: cargo test --workspace --test processes cluster -- --ignored --test-threads 1 --nocapture"]
+#[ignore = "make test-long PARTS=controls"]
 fn the_check_catches_a_cluster_whose_disks_do_not_sync() -> anyhow::Result<()> {
     let folder = tempfile::tempdir()?;
     let verdict = make(folder.path(), 12, &["power-lie"])?;
@@ -57,7 +56,7 @@ fn the_check_catches_a_cluster_whose_disks_do_not_sync() -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "12 seconds and a real etcd: cargo test --workspace --test processes cluster -- --ignored --test-threads 1 --nocapture"]
+#[ignore = "make test-long PARTS=controls"]
 fn a_cluster_without_its_own_network_allows_kills_but_no_partitions() -> anyhow::Result<()> {
     let folder = tempfile::tempdir()?;
     let mut conditions = Conditions::new(&testkit::tool("etcd"), testkit::seed())?;

@@ -18,11 +18,13 @@ fn survives(fault: &str) -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "make test-long PARTS=faults"]
 fn a_leader_whose_peer_port_is_closed_is_replaced() -> anyhow::Result<()> {
     survives("part-inbound")
 }
 
 #[test]
+#[ignore = "make test-long PARTS=faults"]
 fn a_leader_whose_large_packets_are_dropped_is_replaced() -> anyhow::Result<()> {
     survives("part-mtu")
 }

@@ -2,12 +2,6 @@
 //!
 //! The seeds are those of `testkit`. `SEED` replays one run, `FIRST_SEED` and `SEEDS` set where they begin and how many
 //! there are, `KEEP_GOING` continues after a failure. Two seeds run at a time on two cores.
-//!
-//! The long form, 5,000 seeds:
-//!
-//! ```text
-//! cargo test -p holdfast-jepsen --test simulation many_nodes -- --ignored --nocapture
-//! ```
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -20,10 +14,10 @@ use jepsen::many_nodes::{
 };
 use testkit::{from_env, seed, seeds};
 
-/// Runs in CI.
-const SEEDS: u64 = 300;
-/// Runs of the long form.
-const MANY_SEEDS: u64 = 5_000;
+/// The default number of runs.
+const SEEDS: u64 = 20;
+/// From this many runs on, every kind of fault must have happened.
+const COVERAGE_SEEDS: u64 = 300;
 
 /// The sum of all runs.
 #[derive(Debug, Default)]
@@ -39,9 +33,9 @@ struct Total {
     figures: BTreeMap<&'static str, u64>,
 }
 
-/// Runs `count` seeds. `test` is the name of the calling test.
-fn run_seeds(test: &str, count: u64, run: fn(Plan) -> Result<Report, Violation>) -> Total {
-    let seeds = seeds(from_env("SEEDS").unwrap_or(count));
+/// Runs all seeds. `test` is the name of the calling test.
+fn run_seeds(test: &str, run: fn(Plan) -> Result<Report, Violation>) -> Total {
+    let seeds = seeds(from_env("SEEDS").unwrap_or(SEEDS));
     let is_told = from_env("SEED").is_some();
     let keeps_going = std::env::var_os("KEEP_GOING").is_some();
     let since = Instant::now();
@@ -101,9 +95,10 @@ fn run_seeds(test: &str, count: u64, run: fn(Plan) -> Result<Report, Violation>)
     total
 }
 
-fn run_all(count: u64) {
-    let total = run_seeds("nothing_promised", count, run);
-    if total.runs >= SEEDS {
+#[test]
+fn nothing_promised_is_broken_in_a_cluster() {
+    let total = run_seeds("nothing_promised", run);
+    if total.runs >= COVERAGE_SEEDS {
         // Runs in which the faults never happen prove nothing.
         for (name, figure) in total.figures {
             let least = match name {
@@ -119,21 +114,9 @@ fn run_all(count: u64) {
 }
 
 #[test]
-fn nothing_promised_is_broken_in_a_cluster() {
-    run_all(SEEDS);
-}
-
-#[test]
-#[ignore = "half an hour: cargo test -p holdfast-jepsen --test simulation many_nodes -- --ignored --nocapture"]
-fn nothing_promised_is_broken_in_a_cluster_with_many_seeds() {
-    run_all(MANY_SEEDS);
-}
-
-#[test]
 fn members_are_added_and_removed_under_faults() {
-    const SEEDS: u64 = 100;
-    let total = run_seeds("members_are_added", SEEDS, membership::run);
-    if total.runs >= SEEDS {
+    let total = run_seeds("members_are_added", membership::run);
+    if total.runs >= COVERAGE_SEEDS {
         for name in ["members added", "members switched off", "snapshots"] {
             assert!(total.figures[name] >= 10, "{name}: {total:?}");
         }
@@ -164,7 +147,7 @@ fn a_slow_network_causes_no_election() {
 }
 
 #[test]
-#[ignore = "some minutes: cargo test -p holdfast-jepsen --test simulation many_nodes -- --ignored --nocapture"]
+#[ignore = "make test-long PARTS=seeds"]
 fn an_hour_of_a_slow_network_causes_no_election() {
     endure_a_slow_network(Duration::from_secs(3_600));
 }

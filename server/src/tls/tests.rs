@@ -8,8 +8,8 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::certificates::Authority;
 use crate::channel::{Connector as _, Dialer};
+use testkit::certificates::Authority;
 
 fn identity(folder: &Path, name: &str) -> Identity {
     Identity {

@@ -1,7 +1,4 @@
-//! One request, however large, does not hold up the others.
-
-use std::sync::Mutex;
-use std::time::{Duration, Instant};
+//! Requests that are as expensive as the limits allow. `holdfast-bench isolation` measures their effect on others.
 
 use client::Client;
 use proto::etcd::etcdserverpb::request_op::Request as Op;
@@ -10,50 +7,8 @@ use proto::etcd::etcdserverpb::{
 };
 use serde_json::{Value, json};
 
-use crate::node::http;
 use crate::shared::{Api, CONFIG_MAPS, DEPLOYMENTS, PODS, config_map, deployment};
-use crate::wire::{self, Request, STRATEGIC, get, patch};
-
-/// How long others may wait for an answer on a new connection meanwhile.
-pub(crate) const WAIT: Duration = Duration::from_secs(1);
-
-/// One crowd at a time: the tests measure what a crowd does to a node, not what tests do to each other.
-pub(crate) static ALONE: Mutex<()> = Mutex::new(());
-
-/// Measures how long others wait, up to four times. Other tests share the processors, and can only make the wait longer. So
-/// the first measurement that is short enough counts: a node that holds up others does so every time.
-pub(crate) fn measure(mut wait: impl FnMut() -> Duration) -> Duration {
-    for _ in 0..3 {
-        let waited = wait();
-        eprintln!("others waited {waited:.1?}");
-        if waited < WAIT {
-            return waited;
-        }
-    }
-    wait()
-}
-
-/// Does some work and asks both ports for their health meanwhile; the longest time that an answer took.
-pub(crate) fn wait_beside(api: &Api, mut work: impl FnMut() + Send) -> Duration {
-    let _alone = ALONE.lock().unwrap_or_else(|held| held.into_inner());
-    measure(|| longest_beside(api, &mut work))
-}
-
-fn longest_beside(api: &Api, work: impl FnOnce() + Send) -> Duration {
-    let mut longest = Duration::ZERO;
-    std::thread::scope(|scope| {
-        // A thread that panics is finished, too: the end of the scope then panics.
-        let working = scope.spawn(work);
-        while !working.is_finished() {
-            let asked = Instant::now();
-            assert_eq!(http::get(&api.etcd, "/health").status, 200);
-            let answered = Instant::now();
-            assert_eq!(api.send(&get("/livez")).status, 200);
-            longest = longest.max(answered - asked).max(answered.elapsed());
-        }
-    });
-    longest
-}
+use crate::wire::{self, Request, STRATEGIC, patch};
 
 /// A list of objects with this many bytes together.
 fn many(bytes: usize, item: impl Fn(usize) -> Value) -> Vec<Value> {
@@ -68,8 +23,7 @@ fn many(bytes: usize, item: impl Fn(usize) -> Value) -> Vec<Value> {
 }
 
 #[test]
-#[ignore = "asserts on elapsed time: needs a quiet machine"]
-fn large_requests_do_not_hold_up_others() {
+fn requests_of_the_maximum_size_are_answered() {
     const MOST: usize = 2_900_000;
     let api = Api::start();
     api.create(DEPLOYMENTS, &deployment("busy"));
@@ -113,22 +67,17 @@ fn large_requests_do_not_hold_up_others() {
         ),
     ];
     for (what, request) in requests {
-        let since = Instant::now();
-        let waited = wait_beside(&api, || {
-            api.send(&request);
-        });
-        eprintln!(
-            "{what}: {:.1?}, others waited {waited:.1?}",
-            since.elapsed()
+        let status = api.send(&request).status;
+        assert!(
+            matches!(status, 200 | 201 | 400 | 413 | 422),
+            "{what}: {status}"
         );
-        assert!(waited < WAIT, "others waited {waited:?} for {what}");
     }
 }
 
 #[test]
-#[ignore = "asserts on elapsed time: needs a quiet machine"]
-fn a_selector_over_many_objects_does_not_hold_up_others() {
-    const OBJECTS: usize = 3_000;
+fn a_selector_with_a_thousand_terms_is_evaluated() {
+    const OBJECTS: usize = 300;
     let api = Api::start();
     std::thread::scope(|scope| {
         for worker in 0..4 {
@@ -143,11 +92,8 @@ fn a_selector_over_many_objects_does_not_hold_up_others() {
         }
     });
     let terms: Vec<String> = (0..1_000).map(|number| format!("!x{number}")).collect();
-    let waited = wait_beside(&api, || {
-        let found = api.read(&format!("{CONFIG_MAPS}?labelSelector={}", terms.join(",")));
-        assert!(found["items"].as_array().unwrap().len() >= OBJECTS);
-    });
-    assert!(waited < WAIT, "others waited {waited:?}");
+    let found = api.read(&format!("{CONFIG_MAPS}?labelSelector={}", terms.join(",")));
+    assert!(found["items"].as_array().unwrap().len() >= OBJECTS);
 }
 
 /// Deletes of many keys in nested transactions. `branches` says how many operations each level has.
@@ -169,10 +115,8 @@ fn nested(branches: &[usize], key: &mut u32) -> Op {
     })
 }
 
-// A check of health waits until the transaction is applied. On a busy machine, that alone can take a second.
-#[test]
-#[ignore = "asserts on elapsed time: needs a quiet machine"]
-fn a_transaction_with_many_levels_does_not_hold_up_others() {
+#[tokio::test]
+async fn a_transaction_with_too_many_levels_is_refused() {
     let api = Api::start();
     // Both are as large as a request may be. The second has as many levels as allowed, which is too much work.
     for (levels, is_taken) in [(0, true), (27, false)] {
@@ -181,16 +125,9 @@ fn a_transaction_with_many_levels_does_not_hold_up_others() {
         let Op::RequestTxn(txn) = nested(&branches, &mut 0) else {
             panic!("the outermost one is a transaction");
         };
-        let waited = wait_beside(&api, || {
-            let runtime = tokio::runtime::Runtime::new().unwrap();
-            let done = runtime.block_on(async {
-                let client: Client = client::raw::connect(api.etcd.clone()).await.unwrap();
-                client.kv().txn(txn.clone()).await
-            });
-            assert_eq!(done.is_ok(), is_taken, "{done:?}");
-        });
-        eprintln!("{levels} more levels: others waited {waited:.1?}");
-        assert!(waited < WAIT, "others waited {waited:?}");
+        let client: Client = client::raw::connect(api.etcd.clone()).await.unwrap();
+        let done = client.kv().txn(txn).await;
+        assert_eq!(done.is_ok(), is_taken, "{done:?}");
     }
 }
 

@@ -4,195 +4,57 @@ use std::collections::{BTreeMap, HashSet};
 use std::process::{Child, Command};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
 use crate::custom;
-use crate::node::real::built;
-use crate::node::{self, Node};
 use crate::wire::{Answer, Connection, Event, Request, Watch, get, post, put};
+use testkit::Cluster;
+use testkit::built;
+use testkit::check;
+use testkit::eventually;
 
-const NAMES: [&str; 3] = ["a", "b", "c"];
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
-/// How long a test waits for something that must happen.
-const PATIENCE: Duration = Duration::from_secs(60);
-
 /// Three members with the API on plain HTTP.
-pub(crate) struct Cluster {
-    pub(crate) nodes: Vec<Option<Node>>,
-    /// The endpoints for etcd clients; they change with each restart.
-    etcd: Vec<String>,
-    pub(crate) apis: Vec<String>,
-    flags: Vec<Vec<String>>,
-    folder: TempDir,
+pub(crate) fn start() -> Cluster {
+    Cluster::new(3).election_timeout(1000).with_api().started()
 }
 
-impl Cluster {
-    pub(crate) fn start() -> Self {
-        let folder = TempDir::new().unwrap();
-        let peers = NAMES.map(|_| format!("http://127.0.0.1:{}", node::free_port()));
-        let apis: Vec<String> = NAMES
-            .iter()
-            .map(|_| format!("127.0.0.1:{}", node::free_port()))
-            .collect();
-        let members: Vec<_> = NAMES
-            .iter()
-            .zip(&peers)
-            .map(|(name, url)| format!("{name}={url}"))
-            .collect();
-        let members = members.join(",");
-        let flags = (0..NAMES.len())
-            .map(|place| {
-                vec![
-                    format!("--name={}", NAMES[place]),
-                    format!("--listen-peer-urls={}", peers[place]),
-                    format!("--initial-advertise-peer-urls={}", peers[place]),
-                    format!("--initial-cluster={members}"),
-                    format!("--listen-api-urls=http://{}", apis[place]),
-                ]
-            })
-            .collect();
-        let mut cluster = Self {
-            nodes: NAMES.iter().map(|_| None).collect(),
-            etcd: vec![String::new(); NAMES.len()],
-            apis,
-            flags,
-            folder,
-        };
-        for place in 0..NAMES.len() {
-            cluster.launch(place);
-        }
-        for place in 0..NAMES.len() {
-            let node = cluster.nodes[place].as_mut().unwrap();
-            node.wait_for_log("ready to serve client requests");
-            cluster.wait_until_ready(place);
-        }
-        cluster
-    }
-
-    fn launch(&mut self, place: usize) {
-        let flags: Vec<&str> = self.flags[place].iter().map(String::as_str).collect();
-        let node = Node::launch(
-            &["env", "HOLDFAST_INSECURE_PEERS=true"],
-            &self.folder.path().join(NAMES[place]),
-            &flags,
-        );
-        self.etcd[place] = node.endpoint.clone();
-        self.nodes[place] = Some(node);
-    }
-
-    /// SIGKILL.
-    fn kill(&mut self, place: usize) {
-        self.nodes[place].take().unwrap().kill();
-    }
-
-    fn restart(&mut self, place: usize) {
-        self.launch(place);
-        let node = self.nodes[place].as_mut().unwrap();
-        node.wait_for_log("ready to serve client requests");
-        self.wait_until_ready(place);
-    }
-
-    /// Restarts a member as a plain store, and returns its endpoint for etcd clients.
-    pub(crate) fn restart_without_api(&mut self, place: usize) -> String {
-        self.kill(place);
-        self.flags[place].retain(|flag| !flag.starts_with("--listen-api-urls"));
-        self.launch(place);
-        let node = self.nodes[place].as_mut().unwrap();
-        node.wait_for_log("ready to serve client requests");
-        node.endpoint.clone()
-    }
-
-    /// Waits until a member is ready and has the default namespace.
-    fn wait_until_ready(&self, place: usize) {
-        until("ready", || {
-            let answer = try_send(&self.apis[place], &get("/readyz"));
-            answer.is_some_and(|answer| answer.status == 200)
-        });
-        until("the default namespace", || {
-            let answer = try_send(&self.apis[place], &get("/api/v1/namespaces/default"));
-            answer.is_some_and(|answer| answer.status == 200)
-        });
-    }
-
-    /// The running member that leads.
-    pub(crate) fn leader(&self) -> usize {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .unwrap();
-        let deadline = Instant::now() + PATIENCE;
-        while Instant::now() < deadline {
-            for (place, node) in self.nodes.iter().enumerate() {
-                if node.is_none() {
-                    continue;
-                }
-                let status = runtime.block_on(async {
-                    let client = client::raw::connect(self.etcd[place].clone()).await.ok()?;
-                    client.status().await.ok()
-                });
-                if status
-                    .is_some_and(|status| status.leader != 0 && status.leader == status.member_id)
-                {
-                    return place;
-                }
-            }
-            thread::sleep(Duration::from_millis(20));
-        }
-        panic!("no leader");
-    }
-
+/// Requests to the API of one member.
+pub(crate) trait Requests {
     #[track_caller]
-    fn send(&self, place: usize, request: &Request) -> Answer {
-        send(&self.apis[place], request)
+    fn send(&self, index: usize, request: &Request) -> Answer;
+
+    /// Retries a request until there is a leader.
+    #[track_caller]
+    fn send_to_leader(&self, index: usize, request: &Request) -> Answer {
+        eventually("a leader", || {
+            let response = self.send(index, request);
+            (!matches!(response.status, 503 | 504)).then_some(response)
+        })
     }
 
-    /// Sends a request until a leader answers it.
+    /// Retries a request until the response has this status: the leader may be changing.
     #[track_caller]
-    pub(crate) fn send_to_leader(&self, place: usize, request: &Request) -> Answer {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            let answer = self.send(place, request);
-            if !matches!(answer.status, 503 | 504) || Instant::now() > deadline {
-                return answer;
-            }
-            thread::sleep(Duration::from_millis(20));
-        }
-    }
-
-    /// Sends a request until the answer has this code: the leader may be changing.
-    #[track_caller]
-    fn send_until(&self, place: usize, request: &Request, code: u16) -> Answer {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            let answer = self.send(place, request);
-            if answer.status == code {
-                return answer;
-            }
-            assert!(Instant::now() < deadline, "{}", answer.text());
-            thread::sleep(Duration::from_millis(20));
-        }
+    fn send_until(&self, index: usize, request: &Request, status: u16) -> Answer {
+        eventually(&format!("status {status}"), || {
+            let response = self.send(index, request);
+            check(response.status == status, response.text()).map(|()| response)
+        })
     }
 }
 
-pub(crate) fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !is_so() {
-        assert!(Instant::now() < deadline, "not {what}");
-        thread::sleep(Duration::from_millis(20));
+impl Requests for Cluster {
+    fn send(&self, index: usize, request: &Request) -> Answer {
+        send(&self.apis[index], request)
     }
 }
 
 #[track_caller]
 fn send(endpoint: &str, request: &Request) -> Answer {
     Connection::open(endpoint).unwrap().call(request).unwrap()
-}
-
-fn try_send(endpoint: &str, request: &Request) -> Option<Answer> {
-    Connection::open(endpoint).ok()?.call(request).ok()
 }
 
 fn config_map(name: &str, number: usize) -> Value {
@@ -224,7 +86,7 @@ fn namespace(cluster: &Cluster, name: &str) -> String {
 #[test]
 fn a_custom_kind_is_served_by_all_members_at_once() {
     const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
-    let cluster = Cluster::start();
+    let cluster = start();
     let number = |least: usize| json!({ "type": "object", "properties": { "size": { "type": "integer", "minimum": least } } });
     for round in 0..20 {
         let group = format!("round{round}.example.com");
@@ -259,7 +121,7 @@ fn a_custom_kind_is_served_by_all_members_at_once() {
 fn no_create_is_lost_or_doubled_when_the_leader_is_killed() {
     const CREATES: usize = 500;
     const WRITERS: usize = 5;
-    let mut cluster = Cluster::start();
+    let mut cluster = start();
     let path = namespace(&cluster, "killed");
     let leader = cluster.leader();
     let follower = (leader + 1) % 3;
@@ -288,7 +150,7 @@ fn no_create_is_lost_or_doubled_when_the_leader_is_killed() {
             }
         };
         let writers: Vec<_> = (0..WRITERS).map(|_| scope.spawn(write)).collect();
-        until("200 made", || made.load(Ordering::Relaxed) >= 200);
+        eventually("200 made", || made.load(Ordering::Relaxed) >= 200);
         cluster.kill(leader);
         for writer in writers {
             outcomes.extend(writer.join().unwrap());
@@ -352,7 +214,7 @@ fn no_create_is_lost_or_doubled_when_the_leader_is_killed() {
 
 #[test]
 fn without_a_leader_clients_are_asked_to_retry() {
-    let mut cluster = Cluster::start();
+    let mut cluster = start();
     let made = cluster.send(0, &post(CONFIG_MAPS, &config_map("before", 0)));
     made.ok(201);
     let alone = cluster.leader();
@@ -364,20 +226,14 @@ fn without_a_leader_clients_are_asked_to_retry() {
         cluster.kill(place);
     }
     let mut tried = 0;
-    let refused = {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            tried += 1;
-            let name = format!("refused-{}", 2 * tried);
-            let answer = cluster.send(alone, &post(CONFIG_MAPS, &config_map(&name, 2 * tried)));
-            // Until the member knows that it is alone, it cannot tell what becomes of a write.
-            assert!(matches!(answer.status, 503 | 504), "{}", answer.text());
-            if answer.status == 503 {
-                break answer;
-            }
-            assert!(Instant::now() < deadline, "{}", answer.text());
-        }
-    };
+    let refused = eventually("the member to refuse writes", || {
+        tried += 1;
+        let name = format!("refused-{}", 2 * tried);
+        let response = cluster.send(alone, &post(CONFIG_MAPS, &config_map(&name, 2 * tried)));
+        // Until the member knows that it is alone, it cannot tell what becomes of a write.
+        assert!(matches!(response.status, 503 | 504), "{}", response.text());
+        (response.status == 503).then_some(response)
+    });
     let details = refused.refuses_with(503, "ServiceUnavailable", "");
     assert!(details["retryAfterSeconds"].as_i64().unwrap() >= 1);
     assert!(
@@ -407,9 +263,9 @@ fn without_a_leader_clients_are_asked_to_retry() {
     assert_eq!(cluster.send(alone, &get("/livez")).status, 200);
 
     for place in (0..3).filter(|place| *place != alone) {
-        cluster.launch(place);
+        cluster.nodes[place] = Some(cluster.launch(place));
     }
-    cluster.wait_until_ready(alone);
+    cluster.await_ready(alone);
     let path = format!("{CONFIG_MAPS}/refused-{}", 2 * tried);
     let gone = cluster.send_until(alone, &get(path.as_str()), 404);
     gone.refuses_with(404, "NotFound", "not found");
@@ -417,7 +273,7 @@ fn without_a_leader_clients_are_asked_to_retry() {
 
 #[test]
 fn all_members_see_an_acknowledged_write() {
-    let cluster = Cluster::start();
+    let cluster = start();
     let path = namespace(&cluster, "seen");
     for number in (0..120).step_by(2) {
         let writer = number / 2 % 3;
@@ -463,7 +319,7 @@ fn all_members_see_an_acknowledged_write() {
 
 #[test]
 fn only_one_of_several_writes_to_the_same_version_succeeds() {
-    let cluster = Cluster::start();
+    let cluster = start();
     let path = namespace(&cluster, "conflicts");
     let mut object = cluster
         .send(0, &post(path.as_str(), &config_map("a", 0)))
@@ -528,9 +384,7 @@ fn only_one_of_several_writes_to_the_same_version_succeeds() {
 fn follow(apis: &[String], mut place: usize, path: &str, from: &str, last: &str) -> Vec<Event> {
     let mut version = from.to_owned();
     let mut seen = Vec::new();
-    let deadline = Instant::now() + Duration::from_secs(120);
-    loop {
-        assert!(Instant::now() < deadline, "{} events only", seen.len());
+    eventually("the last event", || {
         let query = format!("{path}?watch=true&allowWatchBookmarks=true&resourceVersion={version}");
         if let Ok(mut watch) = Watch::open(&apis[place], &get(query))
             && watch.status == 200
@@ -544,20 +398,21 @@ fn follow(apis: &[String], mut place: usize, path: &str, from: &str, last: &str)
                 let is_last = event.name() == last;
                 seen.push(event);
                 if is_last {
-                    return seen;
+                    return Ok(());
                 }
             }
         }
         // The member is gone, or not ready yet: the next one has the same events.
         place = (place + 1) % apis.len();
-        thread::sleep(Duration::from_millis(20));
-    }
+        Err(format!("{} events only", seen.len()))
+    });
+    seen
 }
 
 #[test]
 fn every_watch_sees_every_object_once_even_if_members_are_killed() {
     const CREATES: usize = 400;
-    let mut cluster = Cluster::start();
+    let mut cluster = start();
     let path = namespace(&cluster, "watched");
     let from = cluster.send(0, &get(path.as_str())).ok(200);
     let from = from["metadata"]["resourceVersion"]
@@ -594,7 +449,7 @@ fn every_watch_sees_every_object_once_even_if_members_are_killed() {
         }
         let last = post(path.as_str(), &config_map("last", 2 * CREATES));
         // 409: an earlier attempt made the object, but its answer was lost.
-        until("last made", || {
+        eventually("last made", || {
             matches!(cluster.send(writer, &last).status, 201 | 409)
         });
         watchers.map(|watcher| watcher.join().unwrap()).into()
@@ -650,7 +505,7 @@ impl Drop for Program {
 
 #[test]
 fn the_example_operator_goes_on_when_its_member_is_killed() {
-    let mut cluster = Cluster::start();
+    let mut cluster = start();
     let path = namespace(&cluster, "operated");
     let kubeconfig = cluster.folder.path().join("kubeconfig");
     std::fs::write(&kubeconfig, KUBECONFIG).unwrap();
@@ -667,12 +522,12 @@ fn the_example_operator_goes_on_when_its_member_is_killed() {
     let _operator = Program(operator);
     let labels = |cluster: &Cluster, name: &str| {
         let object = json!({ "metadata": { "name": name }, "data": { "a": "1", "b": "2" } });
-        until("made", || {
+        eventually("made", || {
             let made = cluster.send(2, &post(path.as_str(), &object)).status;
             // An attempt without an answer may have made it.
             [201, 409].contains(&made)
         });
-        until("labelled", || {
+        eventually("labelled", || {
             let map = cluster.send(2, &get(format!("{path}/{name}")));
             map.status == 200 && map.json()["metadata"]["labels"]["entries"] == "2"
         });

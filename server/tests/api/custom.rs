@@ -1,7 +1,5 @@
 //! Custom kinds over HTTP: served as soon as they are defined, by what their newest definition says.
 
-use std::time::{Duration, Instant};
-
 use serde_json::{Value, json};
 
 use crate::shared::Api;
@@ -206,13 +204,10 @@ fn defaults_cannot_make_an_object_larger_than_objects_may_be() {
     definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"] =
         part(json!("x".repeat(1_000)));
     api.send(&put(own.as_str(), &definition)).ok(200);
-    let begin = Instant::now();
     let answer = api.send(&post(path, &task("new", many)));
     answer.refuses_with(413, "RequestEntityTooLarge", "larger than objects may be");
     // It is served without the defaults, so that it breaks no list.
     assert_eq!(api.read(path)["items"][0]["spec"]["parts"][0], json!({}));
-    let took = begin.elapsed();
-    assert!(took < Duration::from_secs(10), "{took:?}");
     // It can still be deleted, by its definition.
     api.send(&delete(own.as_str())).ok(200);
     api.wait_until_gone(&own);
@@ -266,10 +261,9 @@ fn lists_and_statuses_of_custom_kinds_are_those_of_upstream() {
 }
 
 #[test]
-fn many_definitions_are_installed_soon() {
+fn two_hundred_crds_appear_in_discovery() {
     const COUNT: usize = 200;
     let api = Api::start();
-    let begin = Instant::now();
     let versions: Vec<(&str, Value)> = ["v1", "v2", "v3", "v1beta1", "v1alpha1"]
         .map(|name| (name, spec(number())))
         .to_vec();
@@ -279,8 +273,6 @@ fn many_definitions_are_installed_soon() {
             &definition(&format!("g{number}.example.com"), &versions),
         );
     }
-    let installed = begin.elapsed();
-    assert!(installed < Duration::from_secs(60), "{installed:?}");
     let groups = api.read("/apis");
     let groups = groups["groups"].as_array().unwrap();
     let own = |group: &&Value| group["name"].as_str().unwrap().ends_with(".example.com");

@@ -14,7 +14,7 @@ use server::tls::{Identity, Settings, Tls};
 use tempfile::TempDir;
 use tokio::sync::oneshot;
 
-use crate::node::certificates::Authority;
+use testkit::certificates::Authority;
 
 /// It stops when it is dropped.
 pub(crate) struct Hook {

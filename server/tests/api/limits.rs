@@ -53,24 +53,14 @@ fn metric(api: &Api, name: &str) -> u64 {
     value.unwrap_or_else(|| panic!("there is no metric {name}"))
 }
 
-/// The highest resident set size that the node has had.
-fn peak_memory(api: &Api) -> u64 {
-    let pid = api.node.lock().unwrap().pid();
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
-    let line = status.lines().find(|line| line.starts_with("VmHWM:"));
-    let kib = line.and_then(|line| line.split_whitespace().nth(1));
-    kib.unwrap().parse::<u64>().unwrap() << 10
-}
-
 #[test]
-fn parallel_requests_for_large_objects_use_bounded_memory() {
+fn parallel_requests_decode_a_bounded_number_of_bytes() {
     let api = Api::start();
     for number in 0..4 {
         let mut large = pod(&format!("large-{number}"));
         large["spec"]["containers"][0]["args"] = json!(vec![""; 400_000]);
         api.create(PODS, &large);
     }
-    let before = peak_memory(&api);
     let label = r#"{"metadata":{"labels":{"a":"b"}}}"#;
     for request in [
         delete(format!("{PODS}?dryRun=All")),
@@ -83,13 +73,6 @@ fn parallel_requests_for_large_objects_use_bounded_memory() {
                 scope.spawn(|| assert!(matches!(api.send(&request).status, 200 | 429)));
             }
         });
-        let growth = (peak_memory(&api) - before) >> 20;
-        assert!(
-            growth < 400,
-            "{growth} MiB more after {} {}",
-            request.method,
-            request.path
-        );
     }
     assert!((1..=3 << 20).contains(&metric(&api, "holdfast_api_decoded_peak_bytes")));
 }

@@ -11,6 +11,7 @@ mod compared;
 mod conversion;
 mod crowds;
 mod custom;
+mod decoding;
 mod deletes;
 mod documents;
 mod errors;
@@ -23,8 +24,6 @@ mod limits;
 mod manifests;
 mod mutate;
 mod negotiation;
-#[path = "../node/mod.rs"]
-mod node;
 mod operators;
 mod parts;
 mod pki;

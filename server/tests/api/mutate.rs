@@ -1,6 +1,5 @@
 //! Bodies that are almost valid, in JSON, YAML and protobuf: some have other values in other places, some other bytes
 //! in the text. Everything follows from a seed.
-#![allow(dead_code, reason = "each test binary uses its own part")]
 
 use serde_json::{Map, Value, json};
 

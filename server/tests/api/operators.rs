@@ -1,14 +1,15 @@
-//! Small operators on public client libraries, against the real binary over https: the programs in `operators/`, which
-//! `make tests-built` builds. Each run does one task in its own namespace, and reports what differs from kube-apiserver.
+//! Small operators on public client libraries, against the real binary over https: the programs in `operators/`.
+//! Each run does one task in its own namespace, and reports what differs from kube-apiserver.
 
 use std::fs::File;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use crate::node::{Node, free_port, real};
+use testkit::retry;
+use testkit::{Node, free_port};
 
 /// Tasks at the same time.
 const WORKERS: usize = 2;
@@ -19,24 +20,13 @@ const PATIENCE: Duration = Duration::from_secs(120);
 /// The tests of this file need the whole machine, so they run one after the other: elections depend on time.
 static MACHINE: Mutex<()> = Mutex::new(());
 
-/// The path of something that `make operators` builds.
-fn built(name: &str) -> PathBuf {
-    let path = real::tools().join(name);
-    assert!(
-        path.exists(),
-        "{} is missing: run `make operators` once",
-        path.display()
-    );
-    path
-}
-
 /// A program in Python, with the libraries that it needs.
 fn python(program: &str) -> Command {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("operators");
     let mut command = Command::new("python3");
     command
         .arg(folder.join(program))
-        .env("PYTHONPATH", built("operators-python"))
+        .env("PYTHONPATH", testkit::tool("python-clients"))
         .env("PYTHONDONTWRITEBYTECODE", "1");
     command
 }
@@ -53,17 +43,13 @@ fn does(mut program: Command, work: &str, kubeconfig: &Path, log: &Path) -> Resu
         .stderr(file)
         .spawn()
         .map_err(|error| format!("{program:?}: {error}"))?;
-    let deadline = Instant::now() + PATIENCE;
-    let why = loop {
-        match child.try_wait().unwrap() {
-            Some(status) if status.success() => return Ok(()),
-            Some(status) => break status.to_string(),
-            None if Instant::now() > deadline => {
-                child.kill().unwrap();
-                child.wait().unwrap();
-                break format!("it did not end in {PATIENCE:?}");
-            }
-            None => std::thread::sleep(Duration::from_millis(20)),
+    let why = match retry(PATIENCE, || child.try_wait().unwrap()) {
+        Ok(status) if status.success() => return Ok(()),
+        Ok(status) => status.to_string(),
+        Err(()) => {
+            child.kill().unwrap();
+            child.wait().unwrap();
+            format!("it did not end in {PATIENCE:?}")
         }
     };
     let printed = std::fs::read(log).unwrap();
@@ -104,7 +90,7 @@ fn works(program: impl Fn() -> Command + Sync, works: &[&str]) {
 #[test]
 fn kube_rs_works() {
     works(
-        || Command::new(real::built("kube-rs-check")),
+        || Command::new(testkit::built("kube-rs-check")),
         &[
             "watchers",
             "controller",
@@ -120,9 +106,10 @@ fn kube_rs_works() {
 }
 
 #[test]
+#[ignore = "make test-long PARTS=clients"]
 fn client_go_works() {
     works(
-        || Command::new(built("bin/client-go-check")),
+        || Command::new(testkit::tool("client-go-check")),
         &[
             "lists",
             "election",
@@ -138,6 +125,7 @@ fn client_go_works() {
 }
 
 #[test]
+#[ignore = "make test-long PARTS=clients"]
 fn the_python_client_works() {
     works(
         || python("python_client.py"),
@@ -149,6 +137,7 @@ fn the_python_client_works() {
 }
 
 #[test]
+#[ignore = "make test-long PARTS=clients"]
 fn kopf_works() {
     works(
         || python("kopf_operator.py"),

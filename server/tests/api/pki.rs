@@ -5,10 +5,10 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use crate::node::Node;
 use crate::relay;
 use crate::shared::Api;
 use crate::wire::{Connection, get};
+use testkit::Node;
 
 fn openssl(folder: &Path, words: &str) {
     let output = Command::new("openssl")

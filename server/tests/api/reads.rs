@@ -1,13 +1,11 @@
 //! Which version of an object or a list a reader gets, and lists in pages.
 
-use std::time::Instant;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Value, json};
 
 use super::shared::{Api, CONFIG_MAPS, PODS, config_map, pod, rules};
-use super::wire::{MERGE, delete, get, patch, post, put};
+use super::wire::{MERGE, delete, get, patch, put};
 
 const THERE: &str = "/api/v1/namespaces/default/configmaps/there";
 const NONE_OF_THE_SERVERS: &str = "eyJ2IjoibWV0YS5rOHMuaW8vdjIiLCJydiI6NSwic3RhcnQiOiJhIn0";
@@ -447,39 +445,6 @@ fn the_next_page_of_a_nodes_pods_begins_where_the_last_one_ended() {
         }
         assert_eq!(names, ["a", "b"]);
     }
-}
-
-#[test]
-#[ignore = "asserts on elapsed time: needs a quiet machine"]
-fn a_list_of_a_nodes_pods_does_not_look_at_all_others() {
-    const PODS_ELSEWHERE: usize = 1_000;
-    let api = Api::start();
-    std::thread::scope(|scope| {
-        for worker in 0..4 {
-            let mut connection = api.connect();
-            scope.spawn(move || {
-                for number in (worker..PODS_ELSEWHERE).step_by(4) {
-                    let mut one = pod(&format!("elsewhere-{number}"));
-                    one["spec"]["nodeName"] = json!("elsewhere");
-                    let made = connection.call(&post(PODS, &one)).unwrap();
-                    assert_eq!(made.status, 201);
-                }
-            });
-        }
-    });
-    // The shortest time counts: the first lists may still look at all pods, and other tests take the processors.
-    let shortest = |selector: &str| {
-        let times = (0..30).map(|_| {
-            let since = Instant::now();
-            let found = api.read(&format!("{PODS}?{selector}"));
-            assert!(found["items"].as_array().unwrap().is_empty());
-            since.elapsed()
-        });
-        times.min().unwrap()
-    };
-    let by_label = shortest("labelSelector=nobody%3Dhas");
-    let by_node = shortest("fieldSelector=spec.nodeName%3Dempty");
-    assert!(by_node * 3 < by_label, "{by_node:?}, {by_label:?}");
 }
 
 #[test]

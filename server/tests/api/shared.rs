@@ -7,8 +7,10 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::wire::{self, Answer, Connection, Event, Request, Watch};
-use crate::node::{self, Node};
 use crate::relay;
+use testkit::Node;
+use testkit::check;
+use testkit::eventually;
 
 pub(crate) const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 pub(crate) const PODS: &str = "/api/v1/namespaces/default/pods";
@@ -83,7 +85,7 @@ impl Api {
     }
 
     pub(crate) fn start_in(folder: TempDir, flags: &[String]) -> Self {
-        let [endpoint, secure] = [(); 2].map(|()| format!("127.0.0.1:{}", node::free_port()));
+        let [endpoint, secure] = [(); 2].map(|()| format!("127.0.0.1:{}", testkit::free_port()));
         let urls = format!("--listen-api-urls=http://{endpoint},https://{secure}");
         let flags: Vec<&str> = flags.iter().chain([&urls]).map(String::as_str).collect();
         let node = Node::start_with(folder.path(), &flags);
@@ -147,15 +149,10 @@ impl Api {
     }
 
     pub(crate) fn wait(&self, path: &str, is_done: impl Fn(&Answer) -> bool) {
-        let until = std::time::Instant::now() + std::time::Duration::from_secs(30);
-        loop {
-            let answer = self.send(&wire::get(path));
-            if is_done(&answer) {
-                return;
-            }
-            assert!(std::time::Instant::now() < until, "{}", answer.text());
-            std::thread::sleep(std::time::Duration::from_millis(20));
-        }
+        eventually(path, || {
+            let response = self.send(&wire::get(path));
+            check(is_done(&response), response.text())
+        });
     }
 
     /// What the store holds under a prefix, as etcd's clients see it.

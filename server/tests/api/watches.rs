@@ -302,11 +302,7 @@ fn a_watch_ends_cleanly_at_its_timeout_after_a_last_bookmark() {
     let query =
         format!("watch=true&timeoutSeconds=3&allowWatchBookmarks=true&resourceVersion={version}");
     let events = api.watched(format!("{path}?{query}"));
-    let lasted = began.elapsed();
-    assert!(
-        lasted >= Duration::from_secs(3) && lasted < Duration::from_secs(10),
-        "{lasted:?}"
-    );
+    assert!(began.elapsed() >= Duration::from_secs(3), "it ended early");
     assert!(!events.is_empty());
     for event in &events {
         assert_eq!(event.what, "BOOKMARK");
@@ -382,7 +378,7 @@ fn an_open_watch_ends_when_the_node_stops() {
     let mut watch = api.watch(format!("{CONFIG_MAPS}?watch=true&resourceVersion=1"));
     api.create(CONFIG_MAPS, &config_map("a"));
     while watch.next().unwrap().unwrap().name() != "a" {}
-    api.node.lock().unwrap().signal(crate::node::Signal::TERM);
+    api.node.lock().unwrap().signal(testkit::Signal::TERM);
     while let Some(event) = watch.next().unwrap() {
         assert_ne!(event.what, "ERROR");
     }

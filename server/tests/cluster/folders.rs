@@ -3,14 +3,16 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use store::StateEngine as _;
 use store::engine::rocks::{RocksEngine, RocksOptions};
 use store::engine::{Batch, Family, Step};
 
-use crate::node::{self, Node, Signal, http};
-use crate::three::{Cluster, PATIENCE};
+use crate::clients::Clients as _;
+use testkit::Cluster;
+use testkit::check;
+use testkit::eventually;
+use testkit::{Node, Signal, http};
 
 fn copy(from: &Path, to: &Path) {
     let copied = Command::new("cp")
@@ -22,7 +24,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 fn etcdctl(node: &Node, arguments: &[&str]) -> (bool, String) {
-    let output = Command::new(node::etcdctl())
+    let output = Command::new(testkit::etcdctl())
         .args(["--endpoints", &node.endpoint, "--command-timeout=2s"])
         .args(arguments)
         .output()
@@ -55,10 +57,10 @@ enum Copied {
 
 impl Scene {
     async fn set(copied: Copied) -> Self {
-        let mut cluster = Cluster::start_with("700");
+        let cluster = Cluster::new(3).election_timeout(700).started();
         cluster.put(0, "old", "1").await;
         cluster.agree().await;
-        let leader = cluster.leader().await;
+        let leader = cluster.leader();
         let (victim, third) = ((leader + 1) % 3, (leader + 2) % 3);
         let mut scene = Self {
             cluster,
@@ -72,7 +74,7 @@ impl Scene {
         }
         scene.cluster.restart(victim);
         scene.cluster.agree().await;
-        scene.third_has_heard().await;
+        scene.third_has_heard();
         scene.stop(third);
         if copied == Copied::WithinTheLastStart {
             scene.cluster.node(victim).signal(Signal::STOP);
@@ -89,22 +91,20 @@ impl Scene {
     }
 
     /// Waits until the third member has written down the victim's newest start.
-    async fn third_has_heard(&self) {
+    fn third_has_heard(&self) {
         let read = |place, file: &str| {
             std::fs::read_to_string(self.cluster.path(place).join("member").join(file))
         };
         let starts = read(self.victim, "starts").unwrap();
         let newest = &starts.lines().next_back().unwrap()[..16];
         let newest = u64::from_str_radix(newest, 16).unwrap().to_string();
-        let deadline = Instant::now() + PATIENCE;
-        while !read(self.third, "remembered.json").is_ok_and(|text| text.contains(&newest)) {
-            assert!(Instant::now() < deadline, "it has not heard of the start");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        eventually("the third member to record the start", || {
+            read(self.third, "remembered.json").is_ok_and(|text| text.contains(&newest))
+        });
     }
 
     fn stop(&mut self, place: usize) {
-        self.cluster.nodes[place].take().unwrap().kill();
+        self.cluster.kill(place);
     }
 
     fn copy_away(&self) {
@@ -120,7 +120,7 @@ impl Scene {
     /// Starts the victim and the member that lacks the newest write.
     fn start_without_the_leader(&mut self, flags: &[&str]) {
         let third = self.cluster.launch(self.third);
-        let victim = self.cluster.launch_with(self.victim, flags);
+        let victim = self.cluster.launch_under(&[], self.victim, flags);
         self.cluster.nodes[self.third] = Some(third);
         self.cluster.nodes[self.victim] = Some(victim);
     }
@@ -155,7 +155,7 @@ impl Scene {
         let endpoints = self.cluster.nodes.iter().flatten();
         let endpoints: Vec<_> = endpoints.map(|node| node.endpoint.clone()).collect();
         for _ in 0..9 {
-            let put = Command::new(node::etcdctl())
+            let put = Command::new(testkit::etcdctl())
                 .args(["--endpoints", &endpoints.join(","), "put", "by-any", "1"])
                 .output()
                 .unwrap();
@@ -254,10 +254,10 @@ fn damage(data_dir: &Path) {
 
 #[tokio::test]
 async fn a_member_whose_data_differs_from_the_majority_is_found_after_its_start() {
-    let mut cluster = Cluster::start();
+    let mut cluster = Cluster::new(3).started();
     cluster.put(0, "damaged", "value").await;
     cluster.agree().await;
-    let leader = cluster.leader().await;
+    let leader = cluster.leader();
     let follower = (leader + 1) % 3;
     assert!(
         cluster.nodes[follower]
@@ -276,10 +276,10 @@ async fn a_member_whose_data_differs_from_the_majority_is_found_after_its_start(
 
 #[tokio::test]
 async fn without_a_majority_for_either_state_writes_are_refused() {
-    let mut cluster = Cluster::start();
+    let mut cluster = Cluster::new(3).started();
     cluster.put(0, "damaged", "value").await;
     cluster.agree().await;
-    let leader = cluster.leader().await;
+    let leader = cluster.leader();
     let (follower, third) = ((leader + 1) % 3, (leader + 2) % 3);
     assert!(cluster.nodes[third].take().unwrap().terminate().success());
     assert!(
@@ -292,25 +292,16 @@ async fn without_a_majority_for_either_state_writes_are_refused() {
     damage(&cluster.path(follower));
     cluster.restart(follower);
     // The leader compares at most every ten seconds. Then it waits twelve more for the third member.
-    let deadline = Instant::now() + 3 * PATIENCE;
-    loop {
+    eventually("writes to be refused", || {
         let (is_done, text) = etcdctl(cluster.node(leader), &["put", "after", "1"]);
-        if !is_done && text.contains("corrupt cluster") {
-            break;
-        }
-        assert!(Instant::now() < deadline, "{text}");
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
+        check(!is_done && text.contains("corrupt cluster"), text)
+    });
     let (_, alarms) = etcdctl(cluster.node(leader), &["alarm", "list"]);
     assert!(alarms.contains("alarm:CORRUPT"), "{alarms}");
     // If an operator clears the alarm while the data still differ, it comes back.
     assert!(etcdctl(cluster.node(leader), &["alarm", "disarm"]).0);
-    let deadline = Instant::now() + 3 * PATIENCE;
-    while !etcdctl(cluster.node(leader), &["alarm", "list"])
-        .1
-        .contains("alarm:CORRUPT")
-    {
-        assert!(Instant::now() < deadline, "the alarm did not come back");
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
+    eventually("the alarm to come back", || {
+        let (_, alarms) = etcdctl(cluster.node(leader), &["alarm", "list"]);
+        alarms.contains("alarm:CORRUPT")
+    });
 }

@@ -1,7 +1,7 @@
 //! Anybody who reaches the peer port can send anything there. Members that get valid messages with absurd values, in
 //! every field, keep running, lose nothing, and start again.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use client::ListOptions;
 use futures_util::{StreamExt as _, stream};
@@ -21,15 +21,17 @@ use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use tempfile::TempDir;
 
+use crate::clients::Clients as _;
 use crate::members::insist;
-use crate::node::{self, Node};
-use crate::three::{self, Cluster, NAMES};
+use testkit::Node;
+use testkit::eventually_async;
+use testkit::{Cluster, NAMES};
 
 /// Messages to each member.
 const MESSAGES: usize = 400;
 
 /// How long to wait for an answer: some requests wait for something that never comes.
-const PATIENCE: Duration = Duration::from_millis(300);
+const TIMEOUT: Duration = Duration::from_millis(300);
 
 const NUMBERS: [u64; 12] = [
     0,
@@ -283,7 +285,7 @@ impl Forger {
 
 #[tokio::test]
 async fn forged_messages_neither_stop_a_member_nor_lose_a_write() {
-    let mut cluster = Cluster::start_with("700");
+    let mut cluster = Cluster::new(3).election_timeout(700).started();
     for number in 0..30 {
         cluster.put(0, &format!("key-{number}"), "value").await;
     }
@@ -308,7 +310,7 @@ async fn forged_messages_neither_stop_a_member_nor_lose_a_write() {
                 .channel();
             for _ in 0..MESSAGES / 4 {
                 let peer = PeerClient::new(channel.clone());
-                let _ = tokio::time::timeout(PATIENCE, forger.send(id, peer)).await;
+                let _ = tokio::time::timeout(TIMEOUT, forger.send(id, peer)).await;
             }
         }
         cluster.put(0, &format!("round-{round}"), "value").await;
@@ -339,7 +341,7 @@ async fn forged_messages_neither_stop_a_member_nor_lose_a_write() {
 
 /// A member without others, and its peer address.
 fn alone(folder: &TempDir) -> (Node, String) {
-    let peer = format!("http://127.0.0.1:{}", node::free_port());
+    let peer = format!("http://127.0.0.1:{}", testkit::free_port());
     let members = format!("default={peer}");
     let flags = [
         "--listen-peer-urls",
@@ -396,14 +398,14 @@ fn the_peer_port_answers_no_browser() {
     let endpoint = peer.trim_start_matches("http://");
     // A page that made its own name point to this port could ask for the ids of all members, and then act as one.
     let path = "/holdfast.peer.v1.Peer/Members";
-    let answer = node::http::post(endpoint, path, "\0\0\0\0\0");
+    let answer = testkit::http::post(endpoint, path, "\0\0\0\0\0");
     assert_eq!((answer.status, &*answer.body), (505, ""));
 }
 
 #[tokio::test]
 async fn a_learner_that_follows_a_forged_leader_hears_the_true_one_again() {
     let folder = TempDir::new().unwrap();
-    let peers = [(); 2].map(|()| format!("http://127.0.0.1:{}", node::free_port()));
+    let peers = [(); 2].map(|()| format!("http://127.0.0.1:{}", testkit::free_port()));
     let start = |name: &str, peer: &str, state: &str, members: &str| {
         let flags = [
             "--name",
@@ -462,11 +464,10 @@ async fn a_learner_that_follows_a_forged_leader_hears_the_true_one_again() {
         serializable: true,
         ..ListOptions::default()
     };
-    let deadline = Instant::now() + three::PATIENCE;
-    while learner.list_with("key", here).await.unwrap().kvs.is_empty() {
-        assert!(Instant::now() < deadline, "the learner hears no leader");
+    eventually_async("the learner to get the key", async || {
         // This fails while the leader changes.
         let _ = client.put("key", "value").await;
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+        !learner.list_with("key", here).await.unwrap().kvs.is_empty()
+    })
+    .await;
 }

@@ -1,22 +1,20 @@
 //! What kube-apiserver does with its store, over mutual TLS: its storage package alone, and a whole control plane.
 //!
-//! `make operators` builds the program that does it (`tests/kube_apiserver`), `make kubernetes` the control plane.
+//! The Go program that does it is in `tests/kube_apiserver`.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
 use client::Client;
 use rustix::process::{Pid, kill_process};
 use tempfile::TempDir;
 
-use crate::node::certificates::Authority;
-use crate::node::{self, Signal, real};
-use crate::three::{Cluster, NAMES};
-
-/// How long a test waits for something that must happen.
-const PATIENCE: Duration = Duration::from_secs(60);
+use testkit::Signal;
+use testkit::certificates::Authority;
+use testkit::eventually;
+use testkit::eventually_async;
+use testkit::{Cluster, NAMES};
 
 /// A program that runs. If the test fails, it shows what the program said.
 struct Program {
@@ -38,13 +36,7 @@ impl Program {
 
     /// Starts a test of `kube-apiserver-check`.
     fn check(test: &str, folder: &Path, variables: &[(&str, String)]) -> Self {
-        let program = real::tools().join("bin/kube-apiserver-check");
-        assert!(
-            program.exists(),
-            "{} is missing: run `make operators` once",
-            program.display()
-        );
-        let mut command = Command::new(program);
+        let mut command = Command::new(testkit::tool("kube-apiserver-check"));
         command
             .args(["-test.timeout=5m", "-test.run", &format!("^{test}$")])
             .envs(variables.iter().cloned());
@@ -53,12 +45,10 @@ impl Program {
 
     /// Waits until it says something.
     fn wait_for(&mut self, text: &str) {
-        let deadline = Instant::now() + 2 * PATIENCE;
-        while !std::fs::read_to_string(&self.log).unwrap().contains(text) {
+        eventually(text, || {
             assert!(self.child.try_wait().unwrap().is_none(), "it has ended");
-            assert!(Instant::now() < deadline, "it does not say {text:?}");
-            std::thread::sleep(Duration::from_millis(100));
-        }
+            std::fs::read_to_string(&self.log).unwrap().contains(text)
+        });
     }
 
     /// Closes its standard input, and waits until it has ended.
@@ -100,18 +90,14 @@ async fn clients(pki: &Path, endpoints: &[String]) -> Vec<Client> {
 
 /// Waits until a member has seen a hundred more changes.
 async fn goes_on(member: &Client) {
-    let deadline = Instant::now() + PATIENCE;
-    let mut first = None;
-    loop {
-        if let Ok(status) = member.status().await {
-            let revision = status.revision;
-            if revision >= *first.get_or_insert(revision) + 100 {
-                return;
-            }
-        }
-        assert!(Instant::now() < deadline, "it sees no changes");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let first = eventually_async("a status", async || member.status().await).await;
+    eventually_async("100 more revisions", async || {
+        member
+            .status()
+            .await
+            .is_ok_and(|status| status.revision >= first.revision + 100)
+    })
+    .await;
 }
 
 fn succeeds(command: &mut Command) {
@@ -123,15 +109,15 @@ fn succeeds(command: &mut Command) {
 /// Starts three members that talk only to those who show a certificate, and says where they take clients. The
 /// certificates are in the cluster's folder.
 fn start() -> (Cluster, [String; NAMES.len()]) {
-    let mut cluster = Cluster::prepare("1000");
+    let mut cluster = Cluster::new(3).election_timeout(1000);
     let authority = Authority::new(cluster.folder.path(), "ca");
     authority.issue("admin", &[]);
-    let endpoints = NAMES.map(|_| format!("https://127.0.0.1:{}", node::free_port()));
+    let endpoints = NAMES.map(|_| format!("https://127.0.0.1:{}", testkit::free_port()));
     for (place, name) in NAMES.iter().enumerate() {
         authority.issue(name, &["127.0.0.1"]);
         cluster.peers[place] = cluster.peers[place].replace("http:", "https:");
         let file = |kind: &str| authority.file(&format!("{name}.{kind}"));
-        let flags = &mut cluster.more[place];
+        let flags = &mut cluster.flags[place];
         for port in ["", "peer-"] {
             flags.extend([
                 format!("--{port}cert-file={}", file("crt")),
@@ -140,10 +126,8 @@ fn start() -> (Cluster, [String; NAMES.len()]) {
                 format!("--{port}client-cert-auth"),
             ]);
         }
-        for purpose in ["listen", "advertise"] {
-            flags.push(format!("--{purpose}-client-urls={}", endpoints[place]));
-        }
     }
+    cluster.clients = endpoints.to_vec();
     cluster.start_all();
     (cluster, endpoints)
 }
@@ -158,6 +142,7 @@ fn variables(cluster: &Cluster, endpoints: &[String]) -> [(&'static str, String)
 }
 
 #[test]
+#[ignore = "make test-long PARTS=clients"]
 fn kube_apiservers_storage_package_passes_its_own_tests() {
     let (cluster, endpoints) = start();
     let variables = variables(&cluster, &endpoints);
@@ -165,6 +150,7 @@ fn kube_apiservers_storage_package_passes_its_own_tests() {
 }
 
 #[tokio::test]
+#[ignore = "make test-long PARTS=clients"]
 async fn kube_apiservers_storage_package_loses_nothing_while_members_are_killed() {
     let (mut cluster, endpoints) = start();
     let folder = cluster.folder.path().to_owned();
@@ -173,7 +159,7 @@ async fn kube_apiservers_storage_package_loses_nothing_while_members_are_killed(
     let check = Program::check("TestChangesThroughStorage", &folder, &variables);
     goes_on(&members[0]).await;
     for place in 0..NAMES.len() {
-        cluster.nodes[place].take().unwrap().kill();
+        cluster.kill(place);
         goes_on(&members[(place + 1) % NAMES.len()]).await;
         cluster.restart(place);
         goes_on(&members[place]).await;
@@ -182,12 +168,12 @@ async fn kube_apiservers_storage_package_loses_nothing_while_members_are_killed(
 }
 
 #[tokio::test]
-#[ignore = "needs the real control plane: make explore builds it and runs this"]
+#[ignore = "make test-long PARTS=control-plane"]
 async fn a_control_plane_loses_nothing_while_members_are_killed() {
     let holdfast = env!("CARGO_BIN_EXE_holdfast-tested");
     let folder = TempDir::new().unwrap();
-    let base_port = node::free_base_port();
-    let tools = real::tools().join("bin");
+    let base_port = testkit::free_base_port();
+    let tools = testkit::tools().join("bin");
     let path = std::env::var("PATH").unwrap();
     let script =
         Path::new(env!("CARGO_MANIFEST_DIR")).join("../../jepsen/kubernetes/control-plane.sh");

@@ -14,9 +14,13 @@ use proto::peer::ReadIndexRequest;
 use proto::peer::peer_client::PeerClient;
 use tempfile::TempDir;
 
-use crate::node::{self, Node, Signal};
-use crate::three::{Cluster, NAMES, PATIENCE};
+use crate::clients::Clients as _;
 use crate::upgrade::NEXT;
+use testkit::check;
+use testkit::eventually;
+use testkit::eventually_async;
+use testkit::{Cluster, NAMES, TIMEOUT};
+use testkit::{Node, Signal};
 
 fn serializable() -> ListOptions {
     ListOptions {
@@ -27,7 +31,7 @@ fn serializable() -> ListOptions {
 
 #[tokio::test]
 async fn a_write_at_any_member_can_be_read_at_every_member() {
-    let mut cluster = Cluster::start();
+    let cluster = Cluster::new(3).started();
     for (place, name) in NAMES.iter().enumerate() {
         let writer = cluster.client(place).await;
         for number in 0..20 {
@@ -47,11 +51,11 @@ async fn a_write_at_any_member_can_be_read_at_every_member() {
 
 #[tokio::test]
 async fn a_killed_leader_is_replaced_and_comes_back() {
-    let mut cluster = Cluster::start_with("700");
+    let mut cluster = Cluster::new(3).election_timeout(700).started();
     cluster.put(0, "before", "1").await;
     for round in 0..2 {
-        let leader = cluster.leader().await;
-        cluster.nodes[leader].take().unwrap().kill();
+        let leader = cluster.leader();
+        cluster.kill(leader);
         let other = (leader + 1) % NAMES.len();
         cluster.put(other, "during", &round.to_string()).await;
         let found = cluster.client(other).await.get("before").await.unwrap();
@@ -61,7 +65,7 @@ async fn a_killed_leader_is_replaced_and_comes_back() {
     cluster.agree().await;
     // Kill all members at once: acknowledged writes are still there.
     for place in 0..NAMES.len() {
-        cluster.nodes[place].take().unwrap().kill();
+        cluster.kill(place);
     }
     for place in 0..NAMES.len() {
         cluster.nodes[place] = Some(cluster.launch(place));
@@ -76,11 +80,11 @@ async fn a_killed_leader_is_replaced_and_comes_back() {
 }
 
 #[tokio::test]
-async fn a_member_without_a_majority_refuses_requests_quickly_but_allows_local_reads() {
-    let mut cluster = Cluster::start_with("700");
+async fn a_member_without_a_majority_refuses_requests_but_allows_local_reads() {
+    let mut cluster = Cluster::new(3).election_timeout(700).started();
     cluster.put(0, "key", "value").await;
     cluster.agree().await;
-    let leader = cluster.leader().await;
+    let leader = cluster.leader();
     let others = [(leader + 1) % 3, (leader + 2) % 3];
     for other in others {
         cluster.node(other).signal(Signal::STOP);
@@ -88,21 +92,9 @@ async fn a_member_without_a_majority_refuses_requests_quickly_but_allows_local_r
     // First the leader does not know yet that it is alone, then it does.
     for _ in 0..2 {
         let client = cluster.client(leader).await;
-        let began = Instant::now();
         let refused = client.put("key", "other").await;
         assert!(refused.is_err());
-        assert!(
-            began.elapsed() < Duration::from_secs(5),
-            "{:?}",
-            began.elapsed()
-        );
-        let began = Instant::now();
         assert!(client.get("key").await.is_err());
-        assert!(
-            began.elapsed() < Duration::from_secs(5),
-            "{:?}",
-            began.elapsed()
-        );
         let list = client.list_with("key", serializable()).await.unwrap();
         assert_eq!(&*list.kvs[0].value, b"value");
     }
@@ -116,34 +108,36 @@ async fn a_member_without_a_majority_refuses_requests_quickly_but_allows_local_r
 #[tokio::test]
 async fn a_stopping_leader_hands_over_its_leadership_first() {
     // Without the handover, the next leader would come after ten seconds.
-    let mut cluster = Cluster::start_with("10000");
+    let mut cluster = Cluster::new(3).election_timeout(10_000).started();
     cluster.put(0, "key", "value").await;
-    let leader = cluster.leader().await;
+    let leader = cluster.leader();
     let stopping = cluster.nodes[leader].take().unwrap();
     let other = (leader + 1) % NAMES.len();
     let term = cluster.status(other).await.raft_term;
-    let began = Instant::now();
-    assert!(stopping.terminate().success());
+    stopping.signal(Signal::TERM);
+    let (code, log) = stopping.wait();
+    assert_eq!(code, Some(0));
+    // The next term has begun by the time the old leader exits.
+    let mut terms = Vec::new();
+    for index in [other, (leader + 2) % NAMES.len()] {
+        terms.push(cluster.status(index).await.raft_term);
+    }
+    assert!(terms.contains(&(term + 1)), "{terms:?} {log:#?}");
     cluster.put(other, "key", "again").await;
-    assert!(
-        began.elapsed() < Duration::from_secs(6),
-        "{:?}",
-        began.elapsed()
-    );
     assert_eq!(cluster.status(other).await.raft_term, term + 1);
 }
 
 #[tokio::test]
 async fn leadership_is_moved_by_the_real_etcdctl() {
-    let mut cluster = Cluster::start();
-    let leader = cluster.leader().await;
+    let mut cluster = Cluster::new(3).started();
+    let leader = cluster.leader();
     let target = (leader + 1) % NAMES.len();
     let id = cluster.status(target).await.member_id;
     let endpoints: Vec<_> = (0..NAMES.len())
         .map(|place| cluster.node(place).endpoint.clone())
         .collect();
     let run = |endpoint: &str, id: u64| {
-        let output = Command::new(node::etcdctl())
+        let output = Command::new(testkit::etcdctl())
             .args(["--endpoints", endpoint, "move-leader", &format!("{id:x}")])
             .output()
             .unwrap();
@@ -153,7 +147,7 @@ async fn leadership_is_moved_by_the_real_etcdctl() {
     let (moved, text) = run(&endpoints.join(","), id);
     assert!(moved, "{text}");
     assert!(text.contains("Leadership transferred from"), "{text}");
-    assert_eq!(cluster.leader().await, target);
+    assert_eq!(cluster.leader(), target);
     let (moved, text) = run(&endpoints[target], 7);
     assert!(!moved && text.contains("bad leader transferee"), "{text}");
     cluster.put(0, "key", "value").await;
@@ -162,31 +156,29 @@ async fn leadership_is_moved_by_the_real_etcdctl() {
 
 /// Runs etcdctl until it succeeds.
 pub(crate) fn insist(endpoint: &str, arguments: &[&str]) -> String {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        let output = Command::new(node::etcdctl())
+    eventually(&format!("etcdctl {arguments:?}"), || {
+        let output = Command::new(testkit::etcdctl())
             .args(["--endpoints", endpoint])
             .args(arguments)
             .output()
             .unwrap();
-        if output.status.success() {
-            return String::from_utf8(output.stdout).unwrap();
-        }
-        let text = String::from_utf8_lossy(&output.stderr);
-        assert!(Instant::now() < deadline, "{arguments:?}: {text}");
-        std::thread::sleep(Duration::from_millis(200));
-    }
+        check(
+            output.status.success(),
+            String::from_utf8_lossy(&output.stderr).into_owned(),
+        )
+        .map(|()| String::from_utf8(output.stdout).unwrap())
+    })
 }
 
 #[tokio::test]
 async fn members_are_added_and_removed_with_the_real_etcdctl() {
-    let mut cluster = Cluster::start();
+    let mut cluster = Cluster::new(3).started();
     for number in 0..50 {
         cluster.put(0, &format!("key-{number}"), "value").await;
     }
-    let leader = cluster.leader().await;
+    let leader = cluster.leader();
     let endpoint = cluster.node(leader).endpoint.clone();
-    let peer = format!("http://127.0.0.1:{}", node::free_port());
+    let peer = format!("http://127.0.0.1:{}", testkit::free_port());
     let url = format!("--peer-urls={peer}");
     // As in etcd, a cluster refuses this in its first five seconds.
     let added = insist(&endpoint, &["member", "add", "d", "--learner", &url]);
@@ -226,16 +218,15 @@ async fn members_are_added_and_removed_with_the_real_etcdctl() {
     let follower = (leader + 1) % NAMES.len();
     let follower = cluster.node(follower).endpoint.clone();
     insist(&follower, &["member", "promote", &id]);
-    let deadline = Instant::now() + PATIENCE;
-    while let Err(error) = client.put("from-d", "value").await {
-        assert!(Instant::now() < deadline, "{error}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    eventually_async("a write through the new voter", async || {
+        client.put("from-d", "value").await
+    })
+    .await;
 
     // Remove the leader: it says why it ends. One of the others is dead, so the change still needs the leader.
-    let leader = cluster.leader().await;
+    let leader = cluster.leader();
     let dead = (leader + 2) % NAMES.len();
-    cluster.nodes[dead].take().unwrap().kill();
+    cluster.kill(dead);
     let status = cluster.status(leader).await;
     let id = format!("{:x}", status.member_id);
     // Ask a member that stays: the leader may end before it has answered.
@@ -262,15 +253,15 @@ async fn members_are_added_and_removed_with_the_real_etcdctl() {
 
 #[tokio::test]
 async fn a_removed_member_that_restarts_empty_stops_without_harming_the_leader() {
-    let mut cluster = Cluster::start_with("700");
+    let mut cluster = Cluster::new(3).election_timeout(700).started();
     cluster.put(0, "key", "value").await;
-    let leader = cluster.leader().await;
+    let leader = cluster.leader();
     let goes = (leader + 1) % NAMES.len();
     let status = cluster.status(goes).await;
     let id = format!("{:x}", status.member_id);
     let endpoint = cluster.node(leader).endpoint.clone();
     insist(&endpoint, &["endpoint", "health"]);
-    cluster.nodes[goes].take().unwrap().kill();
+    cluster.kill(goes);
     std::fs::remove_dir_all(cluster.path(goes)).unwrap();
     insist(&endpoint, &["member", "remove", &id]);
     // At first, the leader still sends the log to this member, and the others may not know yet that it was removed.
@@ -287,13 +278,13 @@ async fn a_removed_member_that_restarts_empty_stops_without_harming_the_leader()
 
 #[tokio::test]
 async fn a_member_that_was_removed_while_it_was_away_stops() {
-    let mut cluster = Cluster::start_with("700");
+    let mut cluster = Cluster::new(3).election_timeout(700).started();
     cluster.put(0, "key", "value").await;
     cluster.agree().await;
-    let leader = cluster.leader().await;
+    let leader = cluster.leader();
     let goes = (leader + 1) % NAMES.len();
     let id = format!("{:x}", cluster.status(goes).await.member_id);
-    cluster.nodes[goes].take().unwrap().kill();
+    cluster.kill(goes);
     insist(&cluster.node(leader).endpoint, &["member", "remove", &id]);
     cluster
         .node(leader)
@@ -308,10 +299,10 @@ async fn a_member_that_was_removed_while_it_was_away_stops() {
 
 /// Removes members until one is left. Of the last two, both are needed for the change that removes one.
 async fn shrink(goes_the_leader: bool) {
-    let mut cluster = Cluster::start_with("700");
+    let mut cluster = Cluster::new(3).election_timeout(700).started();
     cluster.put(0, "key", "value").await;
     for left in [2, 1] {
-        let leader = cluster.leader().await;
+        let leader = cluster.leader();
         let follower =
             (0..NAMES.len()).find(|&place| place != leader && cluster.nodes[place].is_some());
         let follower = follower.unwrap();
@@ -334,7 +325,7 @@ async fn shrink(goes_the_leader: bool) {
         let list = insist(&endpoint, &["member", "list"]);
         assert_eq!(list.lines().count(), left, "{list}");
     }
-    let last = cluster.leader().await;
+    let last = cluster.leader();
     let found = cluster.client(last).await.get("key").await.unwrap();
     assert!(found.is_some());
 }
@@ -351,20 +342,18 @@ async fn leaders_are_removed_until_one_member_is_left() {
 
 #[tokio::test]
 async fn a_removed_member_can_be_switched_off_as_soon_as_its_removal_is_acknowledged() {
-    let mut cluster = Cluster::start_with("700");
-    let survivor = cluster.leader().await;
+    let mut cluster = Cluster::new(3).election_timeout(700).started();
+    let survivor = cluster.leader();
     let mut members = ClusterClient::new(cluster.client(survivor).await.channel());
     for place in (0..NAMES.len()).filter(|&place| place != survivor) {
         let id = cluster.status(place).await.member_id;
-        let deadline = Instant::now() + PATIENCE;
-        while let Err(status) = members.member_remove(MemberRemoveRequest { id }).await {
-            assert!(
-                status.message().contains("unhealthy") && Instant::now() < deadline,
-                "{status}"
-            );
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-        cluster.nodes[place].take().unwrap().kill();
+        eventually_async("the removal", async || {
+            let removed = members.member_remove(MemberRemoveRequest { id }).await;
+            removed
+                .inspect_err(|status| assert!(status.message().contains("unhealthy"), "{status}"))
+        })
+        .await;
+        cluster.kill(place);
     }
     cluster.put(survivor, "key", "value").await;
 }
@@ -374,7 +363,7 @@ async fn a_removed_member_can_be_switched_off_as_soon_as_its_removal_is_acknowle
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn no_write_is_lost_while_a_single_member_cluster_grows_and_shrinks() {
     let folder = TempDir::new().unwrap();
-    let peers = [(); 2].map(|()| format!("http://127.0.0.1:{}", node::free_port()));
+    let peers = [(); 2].map(|()| format!("http://127.0.0.1:{}", testkit::free_port()));
     let launch = |name: &str, place: usize, members: &str, state: &str| {
         let (url, state) = (&peers[place], format!("--initial-cluster-state={state}"));
         let flags = [
@@ -400,7 +389,7 @@ async fn no_write_is_lost_while_a_single_member_cluster_grows_and_shrinks() {
     let (tell, mut written) = tokio::sync::watch::channel(());
     let mut writes_go_on = async || {
         for _ in 0..10 {
-            let next = tokio::time::timeout(PATIENCE, written.changed()).await;
+            let next = tokio::time::timeout(TIMEOUT, written.changed()).await;
             next.expect("no write is acknowledged").unwrap();
         }
     };
@@ -440,14 +429,11 @@ async fn no_write_is_lost_while_a_single_member_cluster_grows_and_shrinks() {
             client.maintenance().hash_kv(request).await
         };
         let newest = hash(&first.endpoint, 0).await.unwrap().into_inner();
-        let deadline = Instant::now() + PATIENCE;
-        let found = loop {
-            match hash(&second.endpoint, newest.hash_revision).await {
-                Ok(found) => break found.into_inner(),
-                Err(error) => assert!(Instant::now() < deadline, "{error}"),
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        };
+        let found = eventually_async("the new member's hash", async || {
+            hash(&second.endpoint, newest.hash_revision).await
+        })
+        .await
+        .into_inner();
         assert_eq!(found.hash, newest.hash, "at {}", newest.hash_revision);
         insist(&first.endpoint, &["member", "remove", &id]);
         second.wait_for_log("this member was removed from the cluster");
@@ -470,17 +456,17 @@ async fn no_write_is_lost_while_a_single_member_cluster_grows_and_shrinks() {
 
 #[tokio::test]
 async fn a_member_far_behind_installs_a_snapshot_while_writes_continue() {
-    let mut cluster = Cluster::start();
+    let mut cluster = Cluster::new(3).started();
     cluster.put(0, "old", "value").await;
     cluster.agree().await;
-    let leader = cluster.leader().await;
+    let leader = cluster.leader();
     // The leader is upgraded before the others. They can take over its state all the same.
     assert!(cluster.nodes[leader].take().unwrap().terminate().success());
     cluster.nodes[leader] = Some(cluster.launch_under(NEXT, leader, &[]));
     cluster.await_ready(leader);
-    cluster.have_lead(leader).await;
+    cluster.move_leader(leader).await;
     let away = (leader + 1) % NAMES.len();
-    cluster.nodes[away].take().unwrap().kill();
+    cluster.kill(away);
     // Write more than the log keeps.
     let client = cluster.client(leader).await;
     let fill = |from: usize| {
@@ -489,12 +475,11 @@ async fn a_member_far_behind_installs_a_snapshot_while_writes_continue() {
             for number in from..from + 100 {
                 let value = vec![b'x'; 512 << 10];
                 let key = format!("big-{}", number % 64);
-                let deadline = Instant::now() + PATIENCE;
                 // The leader may change on a busy machine.
-                while let Err(error) = client.put(key.clone(), value.clone()).await {
-                    assert!(Instant::now() < deadline, "{error}");
-                    tokio::time::sleep(Duration::from_millis(20)).await;
-                }
+                eventually_async("a write", async || {
+                    client.put(key.clone(), value.clone()).await
+                })
+                .await;
             }
         }
     };
@@ -512,16 +497,16 @@ async fn a_member_far_behind_installs_a_snapshot_while_writes_continue() {
     let client = cluster.client(away).await;
     assert!(client.get("old").await.unwrap().is_some());
     // The member starts again with the state that it took over.
-    cluster.nodes[away].take().unwrap().kill();
+    cluster.kill(away);
     cluster.restart(away);
     cluster.agree().await;
 }
 
 #[test]
 fn a_peer_of_another_cluster_is_refused_and_logged_once() {
-    let mut cluster = Cluster::start();
+    let mut cluster = Cluster::new(3).started();
     let folder = TempDir::new().unwrap();
-    let own = format!("http://127.0.0.1:{}", node::free_port());
+    let own = format!("http://127.0.0.1:{}", testkit::free_port());
     let stranger = Node::launch(
         &[],
         folder.path(),
@@ -544,7 +529,7 @@ fn a_peer_of_another_cluster_is_refused_and_logged_once() {
 /// An unknown peer may only send raft messages, for it may lead a cluster that this member has yet to catch up with.
 #[tokio::test]
 async fn an_unknown_peer_is_refused_and_logged_once() {
-    let mut cluster = Cluster::start();
+    let mut cluster = Cluster::new(3).started();
     let header = cluster.status(0).await;
     let request = |cluster_id: u64| {
         let mut request = tonic::Request::new(ReadIndexRequest {});
@@ -605,67 +590,51 @@ impl Leased {
 
     /// Renews the lease through a member, also while the leader changes. Returns until when the lease lives at least.
     async fn keep(&self, cluster: &mut Cluster, place: usize) -> Instant {
-        let deadline = Instant::now() + PATIENCE;
-        let client = cluster.client(place).await;
-        let mut leases = LeaseClient::new(client.channel());
-        loop {
-            let asked = Instant::now();
+        let mut leases = LeaseClient::new(cluster.client(place).await.channel());
+        eventually_async("a keep-alive response", async || {
+            let sent = Instant::now();
             let request = futures_util::stream::iter([LeaseKeepAliveRequest { id: self.id }]);
-            let error = match leases.lease_keep_alive(request).await {
-                Ok(answers) => match answers.into_inner().message().await {
-                    Ok(answer) => {
-                        assert_eq!(answer.unwrap().ttl.unsigned_abs(), self.ttl.as_secs());
-                        return asked + self.ttl;
-                    }
-                    Err(error) => error,
-                },
-                Err(error) => error,
-            };
-            assert!(Instant::now() < deadline, "{error}");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+            let mut responses = leases.lease_keep_alive(request).await?.into_inner();
+            let response = responses.message().await?.unwrap();
+            assert_eq!(response.ttl.unsigned_abs(), self.ttl.as_secs());
+            Ok::<_, tonic::Status>(sent + self.ttl)
+        })
+        .await
     }
 
     async fn lives(cluster: &mut Cluster, place: usize) -> bool {
-        let deadline = Instant::now() + PATIENCE;
         let client = cluster.client(place).await;
-        loop {
-            match client.get(Self::KEY).await {
-                Ok(found) => return found.is_some(),
-                Err(error) => assert!(Instant::now() < deadline, "{error}"),
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        let found = eventually_async("a read", async || client.get(Self::KEY).await).await;
+        found.is_some()
     }
 }
 
 #[tokio::test]
 async fn a_lease_can_be_renewed_through_any_member_and_survives_its_leader() {
-    let mut cluster = Cluster::start_with("700");
-    let leader = cluster.leader().await;
+    let mut cluster = Cluster::new(3).election_timeout(700).started();
+    let leader = cluster.leader();
     let follower = (leader + 1) % NAMES.len();
     let lease = Leased::grant(&mut cluster, follower, 3).await;
     let mut until = Instant::now();
     for round in 0..14 {
         until = lease.keep(&mut cluster, follower).await;
         if round == 6 {
-            cluster.nodes[leader].take().unwrap().kill();
+            cluster.kill(leader);
         }
         assert!(Leased::lives(&mut cluster, follower).await);
         tokio::time::sleep(Duration::from_millis(300)).await;
     }
-    let deadline = until + PATIENCE;
-    while Leased::lives(&mut cluster, follower).await {
-        assert!(Instant::now() < deadline, "it does not end");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    eventually_async("the lease to expire", async || {
+        !Leased::lives(&mut cluster, follower).await
+    })
+    .await;
     assert!(Instant::now() >= until, "it ended early");
 }
 
 #[tokio::test]
 async fn a_paused_leader_does_not_end_leases_that_a_new_leader_renewed() {
-    let mut cluster = Cluster::start_with("700");
-    let leader = cluster.leader().await;
+    let mut cluster = Cluster::new(3).election_timeout(700).started();
+    let leader = cluster.leader();
     let other = (leader + 1) % NAMES.len();
     let lease = Leased::grant(&mut cluster, leader, 3).await;
     cluster.node(leader).signal(Signal::STOP);

@@ -1,10 +1,12 @@
 //! What a member that has lost the others tells people, and shows in its metrics.
 
 use std::process::Command;
-use std::time::{Duration, Instant};
 
-use crate::node::{etcdctl, http};
-use crate::three::{Cluster, PATIENCE};
+use crate::clients::Clients as _;
+use testkit::Cluster;
+use testkit::check;
+use testkit::eventually;
+use testkit::{etcdctl, http};
 
 /// The values of a metric, one for each peer.
 fn of_peers(endpoint: &str, name: &str) -> Vec<f64> {
@@ -16,19 +18,17 @@ fn of_peers(endpoint: &str, name: &str) -> Vec<f64> {
 
 #[tokio::test]
 async fn without_a_majority_etcdctl_fails_briefly_and_metrics_show_unreachable_peers() {
-    let mut cluster = Cluster::start_with("1000");
+    let mut cluster = Cluster::new(3).election_timeout(1000).started();
     cluster.put(0, "key", "value").await;
     let endpoint = cluster.node(0).endpoint.clone();
     let trips = || of_peers(&endpoint, "etcd_network_peer_round_trip_time_seconds_count");
-    let since = Instant::now();
-    while !trips().iter().all(|&count| count > 0.0) && since.elapsed() < PATIENCE {
-        std::thread::sleep(Duration::from_millis(100));
-    }
-    let trips = trips();
-    assert!(
-        trips.len() == 2 && trips.iter().all(|&count| count > 0.0),
-        "{trips:?}"
-    );
+    eventually("round trip times of both peers", || {
+        let trips = trips();
+        check(
+            trips.len() == 2 && trips.iter().all(|&count| count > 0.0),
+            trips,
+        )
+    });
     let sent = of_peers(&endpoint, "etcd_network_peer_sent_bytes_total");
     assert!(
         sent.len() == 2 && sent.iter().all(|&bytes| bytes > 0.0),

@@ -3,96 +3,20 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use client::{Client, ListOptions};
 use tempfile::TempDir;
 
-use crate::node::{self, Node};
-
-const NAMES: [&str; 3] = ["a", "b", "c"];
-
-/// How long a test waits for something that must happen.
-const PATIENCE: Duration = Duration::from_secs(20);
+use testkit::Node;
+use testkit::eventually_async;
+use testkit::{Cluster, NAMES};
 
 /// How long a test watches for something that must not happen.
 const SHORT: Duration = Duration::from_secs(3);
 
-/// Three members on this machine, with the flags that they always have.
-struct Cluster {
-    folder: TempDir,
-    peers: Vec<String>,
-}
-
-impl Cluster {
-    fn new() -> Self {
-        Self {
-            folder: TempDir::new().unwrap(),
-            peers: NAMES
-                .map(|_| format!("http://127.0.0.1:{}", node::free_port()))
-                .to_vec(),
-        }
-    }
-
-    fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
-    }
-
-    fn launch(&self, place: usize) -> Node {
-        let members = NAMES.iter().zip(&self.peers);
-        let members: Vec<_> = members.map(|(name, url)| format!("{name}={url}")).collect();
-        let flags = [
-            "--name",
-            NAMES[place],
-            "--listen-peer-urls",
-            &self.peers[place],
-            "--initial-advertise-peer-urls",
-            &self.peers[place],
-            "--initial-cluster",
-            &members.join(","),
-            "--election-timeout=3000",
-        ];
-        Node::launch(&[], &self.path(NAMES[place]), &flags)
-    }
-
-    /// Starts a new member, after `member add`, in a cluster that has one member.
-    fn join(&self, name: &str, peer: &str, only: usize) -> Node {
-        let only = format!("{}={}", NAMES[only], self.peers[only]);
-        let flags = [
-            "--name",
-            name,
-            "--initial-cluster-state=existing",
-            "--listen-peer-urls",
-            peer,
-            "--initial-advertise-peer-urls",
-            peer,
-            "--initial-cluster",
-            &format!("{only},{name}={peer}"),
-            "--election-timeout=3000",
-        ];
-        let mut node = Node::launch(&[], &self.path(name), &flags);
-        node.wait_for_log("ready to serve client requests");
-        node
-    }
-}
-
 async fn client(node: &Node) -> Client {
     client::raw::connect(node.endpoint.clone()).await.unwrap()
-}
-
-/// The place of the leader, once there is one.
-async fn leader(nodes: &[Node]) -> usize {
-    let deadline = Instant::now() + PATIENCE;
-    while Instant::now() < deadline {
-        for (place, node) in nodes.iter().enumerate() {
-            let status = client(node).await.status().await.unwrap();
-            if status.leader != 0 && status.leader == status.member_id {
-                return place;
-            }
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    panic!("no leader");
 }
 
 /// Exit code, standard output and standard error; without a terminal.
@@ -114,7 +38,7 @@ fn recover(data_dir: &Path, flags: &[&str]) -> (Option<i32>, String, String) {
 }
 
 fn etcdctl(endpoint: &str, arguments: &[&str]) -> (bool, String) {
-    let output = Command::new(node::etcdctl())
+    let output = Command::new(testkit::etcdctl())
         .args(["--endpoints", endpoint])
         .args(arguments)
         .output()
@@ -140,16 +64,10 @@ fn content(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 
 #[tokio::test]
 async fn a_surviving_member_becomes_a_new_cluster_with_its_whole_log() {
-    let cluster = Cluster::new();
-    let mut nodes: Vec<_> = (0..NAMES.len())
-        .map(|place| cluster.launch(place))
-        .collect();
-    for node in &mut nodes {
-        node.wait_for_log("ready to serve client requests");
-    }
-    let survivor = leader(&nodes).await;
-    let path = cluster.path(NAMES[survivor]);
-    let writer = client(&nodes[survivor]).await;
+    let mut cluster = Cluster::new(3).started();
+    let survivor = cluster.leader();
+    let path = cluster.path(survivor);
+    let writer = client(cluster.node(survivor)).await;
     for number in 0..20 {
         writer.put(format!("key-{number}"), "value").await.unwrap();
     }
@@ -161,21 +79,16 @@ async fn a_surviving_member_becomes_a_new_cluster_with_its_whole_log() {
     );
 
     // The other members are lost. A write is now in one log alone, and nobody acknowledges it.
-    let mut kept = None;
-    for (place, node) in nodes.into_iter().enumerate() {
-        if place == survivor {
-            kept = Some(node);
-        } else {
-            node.kill();
-        }
-    }
+    let [gone, back] = [1, 2].map(|step| (survivor + step) % NAMES.len());
+    cluster.kill(gone);
+    cluster.kill(back);
     let unanswered = tokio::time::timeout(SHORT, writer.put("unanswered", "value")).await;
     assert!(!matches!(unanswered, Ok(Ok(_))));
-    kept.unwrap().kill();
-    let [gone, back] = [1, 2].map(|step| (survivor + step) % NAMES.len());
-    std::fs::remove_dir_all(cluster.path(NAMES[gone])).unwrap();
+    cluster.kill(survivor);
+    let aside = cluster.folder.path().join("aside");
+    std::fs::remove_dir_all(cluster.path(gone)).unwrap();
     // Move the folder: a member would notice a copy.
-    std::fs::rename(cluster.path(NAMES[back]), cluster.path("aside")).unwrap();
+    std::fs::rename(cluster.path(back), &aside).unwrap();
 
     // Alone, the survivor answers no linearizable read.
     let alone = cluster.launch(survivor);
@@ -236,7 +149,7 @@ async fn a_surviving_member_becomes_a_new_cluster_with_its_whole_log() {
     assert_ne!(header.cluster_id, old_cluster);
 
     // An old member returns with its old folder, and the survivor refuses it.
-    std::fs::rename(cluster.path("aside"), cluster.path(NAMES[back])).unwrap();
+    std::fs::rename(&aside, cluster.path(back)).unwrap();
     let term = reader.status().await.unwrap().raft_term;
     let mut old = cluster.launch(back);
     let refusal = alone.wait_for_log("refused a peer");
@@ -248,36 +161,30 @@ async fn a_surviving_member_becomes_a_new_cluster_with_its_whole_log() {
     drop(old);
 
     // A new member with an empty folder takes its place, name and address.
-    std::fs::remove_dir_all(cluster.path(NAMES[back])).unwrap();
+    std::fs::remove_dir_all(cluster.path(back)).unwrap();
     let peer = &cluster.peers[back];
     let url = format!("--peer-urls={peer}");
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        let (is_added, text) = etcdctl(&alone.endpoint, &["member", "add", NAMES[back], &url]);
-        if is_added {
-            break;
-        }
-        assert!(Instant::now() < deadline, "{text}");
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
-    let new = cluster.join(NAMES[back], peer, survivor);
+    crate::members::insist(&alone.endpoint, &["member", "add", NAMES[back], &url]);
+    let members =
+        [survivor, back].map(|index| format!("{}={}", NAMES[index], cluster.peers[index]));
+    let members = format!("--initial-cluster={}", members.join(","));
+    let mut new = cluster.launch_under(&[], back, &["--initial-cluster-state=existing", &members]);
+    new.wait_for_log("ready to serve client requests");
     let joined = client(&new).await;
     for key in ["key-19", "unanswered", "after", "beside"] {
         let options = ListOptions {
             serializable: true,
             ..ListOptions::default()
         };
-        let deadline = Instant::now() + PATIENCE;
-        while joined.list_with(key, options).await.unwrap().kvs.is_empty() {
-            assert!(Instant::now() < deadline, "{key}");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        eventually_async(key, async || {
+            !joined.list_with(key, options).await.unwrap().kvs.is_empty()
+        })
+        .await;
     }
-    let deadline = Instant::now() + PATIENCE;
-    while let Err(error) = joined.put("from-new", "value").await {
-        assert!(Instant::now() < deadline, "{error}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    eventually_async("a write through the new member", async || {
+        joined.put("from-new", "value").await
+    })
+    .await;
     // The cluster can be stopped and started as usual.
     assert!(new.terminate().success());
     alone.kill();

@@ -2,20 +2,22 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
-use std::time::{Duration, Instant};
 
 use futures_util::stream;
 use proto::etcd::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcd::etcdserverpb::{MemberAddRequest, MemberRemoveRequest, MoveLeaderRequest};
 use proto::peer::peer_client::PeerClient;
 use proto::peer::{AppendRequest, HelloRequest, MembersRequest, Vote};
-use tempfile::TempDir;
 use tonic::transport::Channel;
 
+use crate::clients::Clients as _;
 use crate::members::insist;
-use crate::node::certificates::Authority;
-use crate::node::{self, Node, real};
-use crate::three::{Cluster, NAMES, PATIENCE};
+use testkit::Node;
+use testkit::certificates::Authority;
+use testkit::check;
+use testkit::eventually;
+use testkit::eventually_async;
+use testkit::{Cluster, NAMES};
 
 /// The flags of a member for TLS with its peers. Its certificate is `<name>.crt`.
 fn flags(authority: &Authority, name: &str) -> Vec<String> {
@@ -34,14 +36,14 @@ fn flags(authority: &Authority, name: &str) -> Vec<String> {
 
 /// Three members with an address and a certificate of their own each. They are not started yet.
 fn prepare() -> (Cluster, Authority) {
-    let mut cluster = Cluster::prepare("700");
+    let mut cluster = Cluster::new(3).election_timeout(700);
     let authority = Authority::new(cluster.folder.path(), "ca");
     authority.revoke("crl", &["revoked"]);
     for (place, name) in NAMES.iter().enumerate() {
         let host = format!("127.0.0.{}", place + 1);
         authority.issue(name, &[&host]);
-        cluster.peers[place] = format!("https://{host}:{}", node::free_port());
-        cluster.more[place] = flags(&authority, name);
+        cluster.peers[place] = format!("https://{host}:{}", testkit::free_port());
+        cluster.flags[place].extend(flags(&authority, name));
     }
     (cluster, authority)
 }
@@ -108,7 +110,7 @@ async fn a_removed_member_cannot_take_over_even_on_a_stream_that_was_open() {
     const TERM: u64 = 1_000;
     let (mut cluster, authority) = prepare();
     cluster.start_all();
-    cluster.have_lead(0).await;
+    cluster.move_leader(0).await;
     let (to, removed) = (cluster.status(0).await, cluster.status(2).await.member_id);
     let takeover = AppendRequest {
         vote: Some(Vote {
@@ -190,7 +192,7 @@ async fn a_member_that_was_refused_returns_as_soon_as_its_certificate_is_right()
     let (mut cluster, authority) = prepare();
     cluster.start_all();
     cluster.put(0, "key", "1").await;
-    cluster.nodes[2].take().unwrap().kill();
+    cluster.kill(2);
     let (certificate, key) = (authority.file("c.crt"), authority.file("c.key"));
     let other = Authority::new(cluster.folder.path(), "other");
     for wrong in ["foreign", "revoked", "expired", "elsewhere"] {
@@ -215,7 +217,7 @@ async fn a_member_that_was_refused_returns_as_soon_as_its_certificate_is_right()
         cluster.nodes[2] = Some(refused);
         cluster.agree().await;
         assert!(cluster.node(2).logged("quarantined").is_empty());
-        cluster.nodes[2].take().unwrap().kill();
+        cluster.kill(2);
     }
 }
 
@@ -225,23 +227,20 @@ async fn a_member_that_was_away_follows_a_leader_that_was_added_meanwhile() {
     cluster.start_all();
     cluster.put(0, "key", "1").await;
     cluster.agree().await;
-    cluster.nodes[2].take().unwrap().kill();
+    cluster.kill(2);
 
-    let peer = format!("https://127.0.0.4:{}", node::free_port());
+    let peer = format!("https://127.0.0.4:{}", testkit::free_port());
     authority.issue("d", &["127.0.0.4"]);
     let request = MemberAddRequest {
         peer_urls: vec![peer.clone()],
         ..MemberAddRequest::default()
     };
-    let deadline = Instant::now() + PATIENCE;
-    let added = loop {
+    let added = eventually_async("the member to be added", async || {
         let mut members = ClusterClient::new(cluster.client(0).await.channel());
-        match members.member_add(request.clone()).await {
-            Ok(added) => break added.into_inner().member.unwrap().id,
-            Err(status) => assert!(Instant::now() < deadline, "{status}"),
-        }
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    };
+        members.member_add(request.clone()).await
+    })
+    .await;
+    let added = added.into_inner().member.unwrap().id;
     let named = NAMES.iter().zip(&cluster.peers);
     let mut members: Vec<_> = named.map(|(name, url)| format!("{name}={url}")).collect();
     members.push(format!("d={peer}"));
@@ -263,17 +262,20 @@ async fn a_member_that_was_away_follows_a_leader_that_was_added_meanwhile() {
     fourth.wait_for_log("ready to serve client requests");
 
     let new = client::raw::connect(fourth.endpoint.clone()).await.unwrap();
-    let deadline = Instant::now() + PATIENCE;
-    while new.status().await.unwrap().leader != added {
-        assert!(Instant::now() < deadline, "the new member does not lead");
+    eventually_async("the new member to lead", async || {
         for place in 0..2 {
-            let request = MoveLeaderRequest { target_id: added };
             // Only the leader can do this, and the new member may lag behind.
-            let client = cluster.client(place).await;
-            let _ = client.maintenance().move_leader(request).await;
+            let request = MoveLeaderRequest { target_id: added };
+            let _ = cluster
+                .client(place)
+                .await
+                .maintenance()
+                .move_leader(request)
+                .await;
         }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+        new.status().await.unwrap().leader == added
+    })
+    .await;
     // The old leader may have been asked once more to hand over, and then there is another election.
     cluster.put(0, "key", "2").await;
     cluster.restart(2);
@@ -284,7 +286,7 @@ async fn a_member_that_was_away_follows_a_leader_that_was_added_meanwhile() {
 
 #[tokio::test]
 async fn a_running_cluster_changes_to_tls_member_by_member() {
-    let mut cluster = Cluster::prepare("700");
+    let mut cluster = Cluster::new(3).election_timeout(700);
     let authority = Authority::new(cluster.folder.path(), "ca");
     authority.revoke("crl", &[]);
     cluster.start_all();
@@ -296,8 +298,8 @@ async fn a_running_cluster_changes_to_tls_member_by_member() {
     for (place, name) in NAMES.iter().enumerate() {
         authority.issue(name, &["127.0.0.1"]);
         let both = format!("{},{}", cluster.peers[place], secure[place]);
-        cluster.more[place] = flags(&authority, name);
-        cluster.more[place].push(format!("--listen-peer-urls={both}"));
+        cluster.flags[place].extend(flags(&authority, name));
+        cluster.flags[place].push(format!("--listen-peer-urls={both}"));
         assert!(cluster.nodes[place].take().unwrap().terminate().success());
         cluster.restart(place);
         cluster.put(place, "key", name).await;
@@ -310,7 +312,7 @@ async fn a_running_cluster_changes_to_tls_member_by_member() {
         insist(&endpoint, &update);
     }
     for (place, url) in secure.iter().enumerate() {
-        cluster.more[place].push(format!("--listen-peer-urls={url}"));
+        cluster.flags[place].push(format!("--listen-peer-urls={url}"));
         assert!(cluster.nodes[place].take().unwrap().terminate().success());
         cluster.restart(place);
         cluster.put(place, "key", "2").await;
@@ -321,48 +323,38 @@ async fn a_running_cluster_changes_to_tls_member_by_member() {
 #[test]
 fn three_members_over_mtls_take_the_command_lines_of_etcd() {
     let holdfast = PathBuf::from(env!("CARGO_BIN_EXE_holdfast-tested"));
-    for program in [real::tool("etcd"), holdfast] {
+    for program in [testkit::tool("etcd"), holdfast] {
         serve_over_mtls(&program);
     }
 }
 
 fn serve_over_mtls(program: &Path) {
-    let folder = TempDir::new().unwrap();
-    let authority = Authority::new(folder.path(), "ca");
-    let urls = NAMES.map(|_| [(); 2].map(|()| format!("https://127.0.0.1:{}", node::free_port())));
-    let members: Vec<_> = NAMES
-        .iter()
-        .zip(&urls)
-        .map(|(name, [_, peer])| format!("{name}={peer}"))
-        .collect();
-    let start = |place: usize| {
-        let (name, [client, peer]) = (NAMES[place], &urls[place]);
+    let mut cluster = Cluster::new(3).election_timeout(1000);
+    cluster.program = program.to_owned();
+    let authority = Authority::new(cluster.folder.path(), "ca");
+    for url in cluster.clients.iter_mut().chain(&mut cluster.peers) {
+        *url = url.replace("http:", "https:");
+    }
+    for (name, flags) in NAMES.iter().zip(&mut cluster.flags) {
+        authority.issue(name, &["127.0.0.1", "localhost"]);
         let file = |kind: &str| authority.file(&format!("{name}.{kind}"));
-        let flags = ["", "peer-"].map(|side| {
-            [
+        for side in ["", "peer-"] {
+            flags.extend([
                 format!("--{side}cert-file={}", file("crt")),
                 format!("--{side}key-file={}", file("key")),
                 format!("--{side}trusted-ca-file={}", authority.file("ca.crt")),
                 format!("--{side}client-cert-auth=true"),
-            ]
-        });
-        let (data_dir, cluster) = (PathBuf::from(authority.file(name)), members.join(","));
-        Node::member(
-            program,
-            &data_dir,
-            name,
-            [client, peer],
-            &cluster,
-            &flags.concat(),
-        )
-    };
-    for name in NAMES {
-        authority.issue(name, &["127.0.0.1", "localhost"]);
+            ]);
+        }
     }
+    let start = |place| cluster.launch(place);
     authority.issue("user", &[]);
     let etcdctl = |places: &[usize], arguments: &[&str]| -> Output {
-        let endpoints: Vec<_> = places.iter().map(|&place| &*urls[place][0]).collect();
-        Command::new(node::etcdctl())
+        let endpoints: Vec<_> = places
+            .iter()
+            .map(|&place| &*cluster.clients[place])
+            .collect();
+        Command::new(testkit::etcdctl())
             .args(["--endpoints", &endpoints.join(",")])
             .args(["--cacert", &authority.file("ca.crt")])
             .args(["--cert", &authority.file("user.crt")])
@@ -372,15 +364,14 @@ fn serve_over_mtls(program: &Path) {
             .unwrap()
     };
     let insist = |places: &[usize], arguments: &[&str]| {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
+        eventually(&format!("{arguments:?} on {}", program.display()), || {
             let output = etcdctl(places, arguments);
-            if output.status.success() {
-                return String::from_utf8(output.stdout).unwrap();
-            }
-            let text = String::from_utf8_lossy(&output.stderr);
-            assert!(Instant::now() < deadline, "{}: {text}", program.display());
-        }
+            check(
+                output.status.success(),
+                String::from_utf8_lossy(&output.stderr).into_owned(),
+            )
+            .map(|()| String::from_utf8(output.stdout).unwrap())
+        })
     };
     let mut running = [0, 1, 2].map(|place| Some(start(place)));
     assert_eq!(insist(&[0], &["put", "key", "1"]), "OK\n");

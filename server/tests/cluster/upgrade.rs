@@ -5,18 +5,20 @@
 
 use std::collections::BTreeSet;
 use std::process::Command;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use client::{Keys, ListOptions};
 use store::FEATURE_LEVEL;
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
 
+use crate::clients::Clients as _;
 use crate::members::insist;
-use crate::node::{self, Node};
-use crate::three::{Cluster, NAMES, PATIENCE};
+use testkit::Node;
+use testkit::eventually_async;
+use testkit::{Cluster, NAMES};
 
 /// Starts the binary as the next version.
 pub(crate) const NEXT: &[&str] = &["env", "HOLDFAST_NEXT_VERSION=1"];
@@ -31,8 +33,7 @@ struct Load {
 
 #[derive(Default)]
 struct Shared {
-    /// Where each member is reached now.
-    endpoints: Mutex<Vec<String>>,
+    endpoints: Vec<String>,
     acknowledged: AtomicUsize,
     is_over: AtomicBool,
 }
@@ -42,7 +43,7 @@ async fn write(place: usize, shared: Arc<Shared>) -> Vec<String> {
     let (mut acknowledged, mut tried) = (Vec::new(), 0);
     let is_over = || shared.is_over.load(Ordering::Relaxed);
     while !is_over() {
-        let endpoint = shared.endpoints.lock().unwrap()[place].clone();
+        let endpoint = shared.endpoints[place].clone();
         if let Ok(client) = client::raw::connect(endpoint).await {
             while !is_over() {
                 tried += 1;
@@ -62,10 +63,9 @@ async fn write(place: usize, shared: Arc<Shared>) -> Vec<String> {
 }
 
 impl Load {
-    fn start(cluster: &mut Cluster) -> Self {
-        let endpoints = (0..NAMES.len()).map(|place| cluster.node(place).endpoint.clone());
+    fn start(cluster: &Cluster) -> Self {
         let shared = Arc::new(Shared {
-            endpoints: Mutex::new(endpoints.collect()),
+            endpoints: cluster.clients.clone(),
             ..Shared::default()
         });
         let writers = (0..NAMES.len()).map(|place| tokio::spawn(write(place, shared.clone())));
@@ -75,27 +75,10 @@ impl Load {
         }
     }
 
-    /// Ends a member in order, or kills it, and starts it again as a version.
-    fn replace(&self, cluster: &mut Cluster, place: usize, version: &[&str], is_killed: bool) {
-        let node = cluster.nodes[place].take().unwrap();
-        if is_killed {
-            node.kill();
-        } else {
-            assert!(node.terminate().success(), "it had stopped by itself");
-        }
-        let node = cluster.launch_under(version, place, &[]);
-        self.shared.endpoints.lock().unwrap()[place].clone_from(&node.endpoint);
-        cluster.nodes[place] = Some(node);
-        cluster.await_ready(place);
-    }
-
     /// Every acknowledged write is on every member.
     async fn ends_well(self, cluster: &mut Cluster) {
-        let deadline = Instant::now() + PATIENCE;
-        while self.shared.acknowledged.load(Ordering::Relaxed) < 100 {
-            assert!(Instant::now() < deadline, "too few writes are acknowledged");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        let acknowledged = || self.shared.acknowledged.load(Ordering::Relaxed);
+        eventually_async("100 acknowledged writes", async || acknowledged() >= 100).await;
         self.shared.is_over.store(true, Ordering::Relaxed);
         let mut acknowledged = Vec::new();
         for writer in self.writers {
@@ -117,20 +100,29 @@ impl Load {
     }
 }
 
+/// Ends a member in order, or kills it, and starts it again as a version.
+fn replace(cluster: &mut Cluster, place: usize, version: &[&str], is_killed: bool) {
+    let node = cluster.nodes[place].take().unwrap();
+    if is_killed {
+        node.kill();
+    } else {
+        assert!(node.terminate().success(), "it had stopped by itself");
+    }
+    cluster.nodes[place] = Some(cluster.launch_under(version, place, &[]));
+    cluster.await_ready(place);
+}
+
 /// The cluster's level, as a member tells it to everybody who asks for its status.
-async fn level(cluster: &mut Cluster, place: usize) -> u32 {
+async fn level(cluster: &Cluster, place: usize) -> u32 {
     let status = cluster.status(place).await;
     let (_, level) = status.storage_version.rsplit_once("level-").unwrap();
     level.parse().unwrap()
 }
 
 async fn await_level(cluster: &mut Cluster, expected: u32) {
-    let deadline = Instant::now() + PATIENCE;
     for (place, name) in NAMES.iter().enumerate() {
-        while level(cluster, place).await != expected {
-            assert!(Instant::now() < deadline, "{name} is not at {expected}");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        let what = format!("{name} to be at level {expected}");
+        eventually_async(&what, async || level(cluster, place).await == expected).await;
     }
 }
 
@@ -145,11 +137,11 @@ async fn a_cluster_is_upgraded_in_every_order_under_load() {
         [2, 0, 1],
         [2, 1, 0],
     ] {
-        let mut cluster = Cluster::start_with("1000");
-        let load = Load::start(&mut cluster);
+        let mut cluster = Cluster::new(3).election_timeout(1000).started();
+        let load = Load::start(&cluster);
         for (nth, place) in order.into_iter().enumerate() {
             await_level(&mut cluster, FEATURE_LEVEL).await;
-            load.replace(&mut cluster, place, NEXT, nth == 1);
+            replace(&mut cluster, place, NEXT, nth == 1);
         }
         await_level(&mut cluster, FEATURE_LEVEL + 1).await;
         for place in order {
@@ -160,22 +152,42 @@ async fn a_cluster_is_upgraded_in_every_order_under_load() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-long PARTS=upgrade"]
+async fn the_last_release_is_upgraded_under_load() {
+    let released = std::env::var_os("HOLDFAST_RELEASED_BIN");
+    let mut cluster = Cluster::new(3).election_timeout(1000);
+    cluster.program = released.expect("HOLDFAST_RELEASED_BIN is set").into();
+    cluster.start_all();
+    cluster.put(0, "before", "value").await;
+    let load = Load::start(&cluster);
+    cluster.program = testkit::holdfast();
+    for index in 0..NAMES.len() {
+        replace(&mut cluster, index, THIS, index == 1);
+        cluster.put(index, "during", "value").await;
+    }
+    await_level(&mut cluster, FEATURE_LEVEL).await;
+    load.ends_well(&mut cluster).await;
+    let client = cluster.client(0).await;
+    assert!(client.get("before").await.unwrap().is_some());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_go_back_to_the_old_version_until_all_are_upgraded() {
-    let mut cluster = Cluster::start_with("1000");
-    let load = Load::start(&mut cluster);
+    let mut cluster = Cluster::new(3).election_timeout(1000).started();
+    let load = Load::start(&cluster);
     for pair in [[0, 1], [1, 2], [2, 0]] {
         for version in [NEXT, THIS] {
             for place in pair {
-                load.replace(&mut cluster, place, version, false);
+                replace(&mut cluster, place, version, false);
             }
             // Also an upgraded leader writes only what the old member knows.
-            cluster.have_lead(pair[1]).await;
+            cluster.move_leader(pair[1]).await;
             cluster.put(pair[1], "old", "value").await;
             await_level(&mut cluster, FEATURE_LEVEL).await;
         }
     }
     for place in 0..NAMES.len() {
-        load.replace(&mut cluster, place, NEXT, false);
+        replace(&mut cluster, place, NEXT, false);
     }
     await_level(&mut cluster, FEATURE_LEVEL + 1).await;
     cluster.put(1, "new", "value").await;
@@ -201,7 +213,7 @@ async fn members_go_back_to_the_old_version_until_all_are_upgraded() {
 #[test]
 fn a_new_member_joins_only_if_it_knows_the_level_of_the_cluster() {
     let folder = TempDir::new().unwrap();
-    let peers = [(); 2].map(|()| format!("http://127.0.0.1:{}", node::free_port()));
+    let peers = [(); 2].map(|()| format!("http://127.0.0.1:{}", testkit::free_port()));
     let members = format!("a={},b={}", peers[0], peers[1]);
     let launch = |version: &[&str], place: usize, members: &str, state: &str| {
         let (name, url) = (NAMES[place], &peers[place]);

@@ -12,7 +12,8 @@ use proto::etcd::etcdserverpb::{
 };
 use tonic::Request;
 
-use crate::three::Cluster;
+use crate::clients::Clients as _;
+use testkit::Cluster;
 
 async fn add_user(client: &Client, name: &str) {
     let request = AuthUserAddRequest {
@@ -50,7 +51,7 @@ async fn permit(client: &Client, role: &str, key: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tokens_and_rights_count_on_every_member_at_once() {
-    let mut cluster = Cluster::start();
+    let mut cluster = Cluster::new(3).started();
     let mut clients = Vec::new();
     for place in 0..3 {
         clients.push(cluster.client(place).await);

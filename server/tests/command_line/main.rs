@@ -5,8 +5,6 @@
 mod dev;
 mod flags;
 mod migrate;
-#[path = "../node/mod.rs"]
-mod node;
 mod ports;
 mod takeover;
 mod units;

@@ -15,9 +15,10 @@ use std::time::Duration;
 
 use super::flags::holdfast;
 use super::units::{KUBEADM, arguments};
-use crate::node::certificates::Authority;
-use crate::node::real::{check_version, tool, tools};
-use crate::node::{Node, free_port};
+use testkit::certificates::Authority;
+use testkit::real::check_version;
+use testkit::{Node, free_port};
+use testkit::{tool, tools};
 
 const PAGE: &str = include_str!("../../../docs/migrate.md");
 

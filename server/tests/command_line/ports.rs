@@ -5,7 +5,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use crate::node::{Node, free_port, http};
+use testkit::{Node, free_port, http};
 
 /// Starts a node in a network namespace of its own, and returns the TCP ports on which it listens.
 fn ports_of(flags: &[&str], says: &str) -> BTreeSet<u16> {

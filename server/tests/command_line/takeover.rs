@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::node::real::{Etcd, peer_url, says};
-use crate::node::{Node, free_port};
+use testkit::real::{Etcd, peer_url, says};
+use testkit::{Node, free_port};
 
 /// Starts Holdfast as the member `m1`.
 fn start(data_dir: &Path, peer: &str, cluster: &str) -> Node {

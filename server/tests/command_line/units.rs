@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use server::config::Invocation;
 
 use super::flags::holdfast;
-use crate::node::certificates::Authority;
-use crate::node::{Node, free_port, http};
+use testkit::certificates::Authority;
+use testkit::{Node, free_port, http};
 
 /// What kubeadm 1.37 writes into `/etc/kubernetes/manifests/etcd.yaml` on the first machine of a control plane, without
 /// labels, probes and the like.

@@ -11,7 +11,9 @@ use store::engine::{Family, StateEngine, Step};
 use store::{layout, snapshot};
 use tonic::{Code, Request};
 
-use crate::node::{Node, http};
+use testkit::eventually;
+use testkit::eventually_async;
+use testkit::{Node, http};
 
 async fn connect(node: &Node) -> Client {
     client::raw::connect(format!("http://{}", node.endpoint))
@@ -129,20 +131,16 @@ async fn a_killed_node_continues_the_sweep_after_its_restart() {
     ));
     assert!(is_compacted(&client, newest - 1).await);
     // The horizon follows once the compaction is on the disk.
-    let until = Instant::now() + Duration::from_secs(20);
-    while metric(&node, "holdfast_compaction_horizon") < newest {
-        assert!(Instant::now() < until, "the horizon does not follow");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    eventually("the horizon to advance", || {
+        metric(&node, "holdfast_compaction_horizon") >= newest
+    });
     assert!(metric(&node, "holdfast_compaction_swept") < newest);
     node.kill();
     assert!(disk(data.path(), newest).changes > 0);
     let node = Node::start(data.path());
-    let until = Instant::now() + Duration::from_secs(20);
-    while metric(&node, "holdfast_compaction_swept") < newest {
-        assert!(Instant::now() < until, "the sweep does not go on");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    eventually("the sweep to resume", || {
+        metric(&node, "holdfast_compaction_swept") >= newest
+    });
     let client = connect(&node).await;
     assert!(is_compacted(&client, newest - 1).await);
     assert!(!is_compacted(&client, newest).await);
@@ -158,11 +156,10 @@ async fn auto_compaction_removes_history_that_is_older_than_the_retention() {
     let client = connect(&node).await;
     let began = Instant::now();
     let newest = history(&client).await;
-    let until = began + Duration::from_secs(20);
-    while !is_compacted(&client, newest - 1).await {
-        assert!(Instant::now() < until, "nothing is compacted");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    eventually_async("a compaction", async || {
+        is_compacted(&client, newest - 1).await
+    })
+    .await;
     assert!(began.elapsed() >= Duration::from_secs(1));
     assert!(!is_compacted(&client, newest).await);
 }

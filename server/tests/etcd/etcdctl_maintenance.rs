@@ -6,11 +6,11 @@ use client::Client;
 use proto::etcd::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcd::etcdserverpb::{AlarmRequest, AlarmType};
 
-use crate::node::{self, Node};
+use testkit::Node;
 
 /// What etcdctl printed, to stdout if it succeeded, else to stderr.
 async fn etcdctl(node: &Node, arguments: &[&str]) -> Result<String, String> {
-    let mut command = Command::new(node::etcdctl());
+    let mut command = Command::new(testkit::etcdctl());
     command
         .env("ETCDCTL_API", "3")
         .args(["--endpoints", &node.endpoint])

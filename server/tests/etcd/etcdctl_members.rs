@@ -5,11 +5,11 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::node::{self, Node, http};
+use testkit::{Node, http};
 
 /// What etcdctl printed, to stdout if it succeeded, else to stderr.
 fn etcdctl(node: &Node, arguments: &[&str]) -> Result<String, String> {
-    let output = Command::new(node::etcdctl())
+    let output = Command::new(testkit::etcdctl())
         .args(["--endpoints", &node.endpoint])
         .args(arguments)
         .output()

@@ -7,9 +7,11 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use crate::node::http;
-use crate::node::real::{self, Etcd};
-use crate::node::{Node, etcdctl};
+use testkit::check;
+use testkit::eventually;
+use testkit::http;
+use testkit::real::{self, Etcd};
+use testkit::{Node, etcdctl};
 
 /// How a command ended and what it printed.
 #[derive(Debug, PartialEq, Eq)]
@@ -763,15 +765,10 @@ fn live_watches_and_their_progress_print_the_same() {
 
 /// Waits until a command prints the expected output.
 fn wait_for(endpoint: &str, arguments: &[&str], expected: &str) {
-    let deadline = Instant::now() + Duration::from_secs(20);
-    loop {
-        let said = run(endpoint, arguments, "");
-        if said.output == expected {
-            return;
-        }
-        assert!(Instant::now() < deadline, "{said:?} is not {expected:?}");
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    eventually(expected, || {
+        let result = run(endpoint, arguments, "");
+        check(result.output == expected, result)
+    });
 }
 
 #[test]

@@ -14,9 +14,9 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use store::bolt::read::Database;
 
-use crate::node::http::{Answer, call, chunk, get, head, open, post};
-use crate::node::real::Etcd;
-use crate::node::{self, Node, free_port};
+use testkit::http::{Answer, call, chunk, get, head, open, post};
+use testkit::real::Etcd;
+use testkit::{Node, free_port};
 
 fn start(flags: &[&str]) -> (tempfile::TempDir, Node) {
     let folder = tempfile::tempdir().unwrap();
@@ -571,7 +571,7 @@ fn telling(answer: &Answer) -> Vec<&(String, String)> {
 
 #[test]
 fn the_real_etcd_answers_the_same() {
-    node::real::check_version();
+    testkit::real::check_version();
     let etcd = Etcd::start();
     let (_folder, node) = start(&["--cors=*"]);
     let (a, b, c) = (base64("a"), base64("b"), base64("c"));

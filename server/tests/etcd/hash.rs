@@ -12,8 +12,8 @@ use proto::etcd::etcdserverpb::{
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use crate::node::real::{Etcd, peer_url};
-use crate::node::{self, Node};
+use testkit::Node;
+use testkit::real::{Etcd, peer_url};
 
 /// Random commands of the comparison.
 const STEPS: usize = 1_500;
@@ -280,7 +280,7 @@ async fn the_hash_changes_with_the_data_and_etcdctl_prints_the_kv_hash() {
 
     let request = HashKvRequest { revision: 0 };
     let answer = client.maintenance().hash_kv(request).await.unwrap();
-    let output = Command::new(node::etcdctl())
+    let output = Command::new(testkit::etcdctl())
         .args(["--endpoints", &node.endpoint, "endpoint", "hashkv"])
         .output()
         .unwrap();

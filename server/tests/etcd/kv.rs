@@ -13,7 +13,7 @@ use proto::health::HealthCheckRequest;
 use proto::health::health_check_response::ServingStatus;
 use tonic::{Code, Status};
 
-use crate::node::Node;
+use testkit::Node;
 
 /// A fresh node and a client of it; the folder is deleted when it is dropped.
 async fn start() -> (tempfile::TempDir, Node, Client) {

@@ -6,11 +6,10 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::node::http::{self, post};
-use crate::node::real::{self, Etcd};
-use crate::node::{self, Node, etcdctl};
-
-const PATIENCE: Duration = Duration::from_secs(20);
+use testkit::eventually;
+use testkit::http::{self, post};
+use testkit::real::{self, Etcd};
+use testkit::{Node, etcdctl};
 
 fn start() -> (tempfile::TempDir, Node) {
     let folder = tempfile::tempdir().unwrap();
@@ -90,7 +89,7 @@ impl Running {
 
     fn interrupt(&self) {
         let pid = rustix::process::Pid::from_child(&self.child);
-        rustix::process::kill_process(pid, node::Signal::INT).unwrap();
+        rustix::process::kill_process(pid, testkit::Signal::INT).unwrap();
     }
 
     fn line(&mut self) -> String {
@@ -118,10 +117,7 @@ fn an_expired_lease_deletes_its_keys() {
     put(endpoint, "a", 7);
     put(endpoint, "c", 8);
     assert!(left(endpoint, 7) <= 2);
-    while exists(endpoint, "a") {
-        assert!(granted.elapsed() < PATIENCE, "it does not end");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    eventually("the lease to expire", || !exists(endpoint, "a"));
     assert!(
         granted.elapsed() >= Duration::from_secs(2),
         "it ended early"
@@ -189,11 +185,7 @@ fn leases_outlive_a_restart() {
         (&answer["grantedTTL"], &answer["keys"]),
         (&json!("1000"), &json!([base64("a")]))
     );
-    let deadline = Instant::now() + PATIENCE;
-    while exists(endpoint, "b") {
-        assert!(Instant::now() < deadline, "it does not end");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    eventually("the lease to expire", || !exists(endpoint, "b"));
     assert!(exists(endpoint, "a"));
 }
 
@@ -300,11 +292,7 @@ fn a_lock_has_one_holder_and_a_client_that_gives_up_leaves_no_key() {
     assert!(!third.is_finished(), "two hold one lock");
     call(&endpoint, "lock/unlock", &json!({"key": first["key"]}));
     assert_eq!(third.join().unwrap()["key"], base64("l/3"));
-    let deadline = Instant::now() + PATIENCE;
-    while exists(&endpoint, "l/2") {
-        assert!(Instant::now() < deadline, "it waits for ever");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    eventually("the waiter to leave", || !exists(&endpoint, "l/2"));
 }
 
 #[test]
@@ -325,11 +313,7 @@ fn a_client_that_gives_up_a_lock_removes_no_key_that_somebody_else_has_made() {
         })
     };
     let wait_for = |key: &str, is_there: bool| {
-        let deadline = Instant::now() + PATIENCE;
-        while exists(&endpoint, key) != is_there {
-            assert!(Instant::now() < deadline, "{key}");
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        eventually(key, || exists(&endpoint, key) == is_there);
     };
     let second = give_up(2, "3S");
     wait_for("l/2", true);
@@ -356,11 +340,7 @@ fn a_waiter_whose_lease_is_gone_does_not_get_the_lock() {
         let request = json!({"name": name, "lease": 2}).to_string();
         std::thread::spawn(move || post(&endpoint, "/v3/lock/lock", &request))
     };
-    let deadline = Instant::now() + PATIENCE;
-    while !exists(&endpoint, "l/2") {
-        assert!(Instant::now() < deadline);
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    eventually("the waiter's key", || exists(&endpoint, "l/2"));
     call(&endpoint, "lease/revoke", &json!({"ID": 2}));
     call(&endpoint, "lock/unlock", &json!({"key": first["key"]}));
     let refused = waiting.join().unwrap();
@@ -384,14 +364,10 @@ fn a_long_lock_queue_is_scanned_outside_the_connection_threads() {
     grant(&endpoint, 1, 1_000);
     let request = json!({"name": base64("l"), "lease": 1});
     let last = std::thread::spawn(move || call(&endpoint, "lock/lock", &request));
-    let deadline = Instant::now() + PATIENCE;
-    while !http::get(&node.endpoint, "/metrics")
-        .body
-        .contains("\nholdfast_lock_queue_scans_total 1\n")
-    {
-        assert!(Instant::now() < deadline, "no scan was counted");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    eventually("one scan of the queue", || {
+        let metrics = http::get(&node.endpoint, "/metrics").body;
+        metrics.contains("\nholdfast_lock_queue_scans_total 1\n")
+    });
     let others = json!({"key": base64("l/w"), "range_end": base64("l/x")});
     call(&node.endpoint, "kv/deleterange", &others);
     assert_eq!(last.join().unwrap()["key"], base64("l/1"));

@@ -15,15 +15,11 @@ mod gateway;
 mod hash;
 mod kv;
 mod leases;
-#[path = "../node/mod.rs"]
-mod node;
-mod other_client;
 mod quota;
 mod slow_watchers;
 mod snapshot;
 mod tls;
 mod unread;
-mod watch;
 mod wire;
 
 // The random tests allocate all the time.

@@ -9,7 +9,8 @@ use proto::etcd::etcdserverpb::{
 };
 use tonic::{Code, Status};
 
-use crate::node::Node;
+use testkit::Node;
+use testkit::eventually_async;
 
 const QUOTA: i64 = 24 << 20;
 const VALUE: usize = 512 << 10;
@@ -27,7 +28,7 @@ async fn start(quota: i64) -> (tempfile::TempDir, Node, Client) {
 
 /// A put of bytes that do not compress.
 fn put(key: &str, bytes: usize) -> PutRequest {
-    let value = crate::node::noise(bytes);
+    let value = testkit::noise(bytes);
     PutRequest {
         key: key.to_owned().into(),
         value: value.into(),
@@ -89,15 +90,15 @@ async fn disarm(client: &Client) {
 /// Waits until a full database has about the size of its quota. Memtables that are being flushed count until their
 /// files do, and take more room than their content.
 async fn settled(client: &Client) -> StatusResponse {
-    let since = std::time::Instant::now();
-    loop {
+    eventually_async("dbSize to settle", async || {
         let status = status(client).await;
         if status.db_size < QUOTA + QUOTA / 8 {
-            return status;
+            Ok(status)
+        } else {
+            Err(status)
         }
-        assert!(since.elapsed().as_secs() < 20, "dbSize stays: {status:?}");
-        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-    }
+    })
+    .await
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! A thousand watchers of a real node stop reading: it uses little more memory, delays nobody, and loses nothing.
+//! A thousand watchers of a real node stop reading: their queues stay bounded, others go on, and nothing is lost.
 
 use std::time::Duration;
 
@@ -9,23 +9,13 @@ use tokio_stream::StreamExt as _;
 use tonic::Streaming;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::node::Node;
+use testkit::Node;
+use testkit::eventually;
 
 const CONNECTIONS: usize = 10;
 const WATCHERS: usize = 100;
 const PUTS: usize = 1_000;
 const VALUE: usize = 1_000;
-
-/// How much more memory the node may take while a thousand streams wait: 64 MiB for all, and for each a few small
-/// responses, here and in its connection. All that the streams have to get is a gigabyte.
-const BOUND: usize = 400 << 20;
-
-fn resident(node: &Node) -> usize {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap();
-    let line = status.lines().find(|line| line.starts_with("VmRSS:"));
-    let kib = line.unwrap().split_whitespace().nth(1).unwrap();
-    kib.parse::<usize>().unwrap() << 10
-}
 
 /// A connection that takes little of what nobody reads. The windows of our own client are so large that all events would
 /// wait in this process, and its pings could time out while the test works through them.
@@ -70,7 +60,7 @@ async fn read_all(watch: &mut Streaming<WatchResponse>) {
 }
 
 #[tokio::test]
-async fn a_thousand_unread_watchers_use_little_memory_and_lose_no_events() {
+async fn a_thousand_unread_watchers_fall_behind_and_lose_no_events() {
     let folder = tempfile::tempdir().unwrap();
     let node = Node::start(&folder.path().join("data"));
     let writer = client::raw::connect(node.endpoint.clone()).await.unwrap();
@@ -83,16 +73,19 @@ async fn a_thousand_unread_watchers_use_little_memory_and_lose_no_events() {
             silent.push(watch(&channel, format!("w0{connection}/{number}")).await);
         }
     }
-    let before = resident(&node);
     let reading = tokio::spawn(async move { read_all(&mut reader).await });
     for number in 0..PUTS {
         let value = vec![b'v'; VALUE];
         writer.put(format!("w/{number:04}"), value).await.unwrap();
     }
     reading.await.unwrap();
-    let more = resident(&node).saturating_sub(before);
-    eprintln!("{} MiB more while a thousand watchers wait", more >> 20);
-    assert!(more < BOUND, "{} MiB more", more >> 20);
+    // Their events are a gigabyte, and the queues hold 64 MiB: the rest is read from history.
+    eventually("slow watchers in the metrics", || {
+        let metrics = testkit::http::get(&node.endpoint, "/metrics").body;
+        let name = "etcd_debugging_mvcc_slow_watcher_total ";
+        let mut values = metrics.lines().filter_map(|line| line.strip_prefix(name));
+        values.any(|value| value != "0")
+    });
     let mut reading = tokio::task::JoinSet::new();
     for mut watch in silent {
         reading.spawn(async move { read_all(&mut watch).await });

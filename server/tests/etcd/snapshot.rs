@@ -17,8 +17,9 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use sha2::{Digest, Sha256};
 
-use crate::node::real::{Etcd, check_version, peer_url, says};
-use crate::node::{Node, http};
+use testkit::eventually_async;
+use testkit::real::{Etcd, check_version, peer_url, says};
+use testkit::{Node, http};
 
 fn seeded() -> StdRng {
     let seed = testkit::seed();
@@ -444,17 +445,7 @@ async fn the_number_of_snapshots_is_limited_and_no_files_are_left_behind() {
     let revision = client.put("later", "than the snapshot").await.unwrap();
     assert_eq!(revision, 32);
     drop(second);
-    let deadline = std::time::Instant::now() + Duration::from_secs(20);
-    let fourth = loop {
-        match snapshot().await {
-            Ok(fourth) => break fourth,
-            Err(_) => assert!(
-                std::time::Instant::now() < deadline,
-                "its place is never given back"
-            ),
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    };
+    let fourth = eventually_async("a free snapshot slot", async || snapshot().await).await;
     let mut file = Vec::new();
     while let Some(message) = first.message().await.unwrap() {
         file.extend_from_slice(&message.blob);

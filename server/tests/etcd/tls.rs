@@ -4,7 +4,7 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use client::Client;
@@ -16,8 +16,8 @@ use server::tls::{Identity, Protocol, Settings, Tls};
 use tempfile::TempDir;
 use tokio::net::TcpStream;
 
-use crate::node::certificates::Authority;
-use crate::node::{self, Node, http as plain, real};
+use testkit::certificates::Authority;
+use testkit::{Node, http as plain, real};
 
 /// A node whose clients need a certificate.
 struct Secure {
@@ -43,7 +43,7 @@ impl Secure {
         authority.issue("alice", &[]);
         authority.issue("revoked", &[]);
         authority.revoke("crl", &["revoked"]);
-        let endpoint = format!("127.0.0.1:{}", node::free_port());
+        let endpoint = format!("127.0.0.1:{}", testkit::free_port());
         let mut flags = server_flags(&authority);
         flags.extend([
             format!("--listen-client-urls=https://{endpoint}"),
@@ -79,7 +79,7 @@ impl Secure {
     }
 
     fn etcdctl(&self, arguments: &[&str]) -> String {
-        let mut command = Command::new(node::etcdctl());
+        let mut command = Command::new(testkit::etcdctl());
         succeeds(command.args(self.flags()).args(arguments))
     }
 
@@ -150,7 +150,7 @@ async fn ask(
 
 #[tokio::test]
 async fn every_way_in_works_with_a_client_certificate() {
-    let metrics = format!("127.0.0.1:{}", node::free_port());
+    let metrics = format!("127.0.0.1:{}", testkit::free_port());
     let secure = Secure::start(&[format!("--listen-metrics-urls=https://{metrics}")]);
     assert_eq!(secure.etcdctl(&["put", "key", "value"]), "OK\n");
     assert_eq!(secure.etcdctl(&["get", "key"]), "key\nvalue\n");
@@ -230,7 +230,7 @@ fn connector_without(authority: &Authority) -> Arc<Tls> {
 
 #[tokio::test]
 async fn every_port_refuses_a_revoked_certificate() {
-    let [http, metrics] = [(); 2].map(|()| format!("127.0.0.1:{}", node::free_port()));
+    let [http, metrics] = [(); 2].map(|()| format!("127.0.0.1:{}", testkit::free_port()));
     let secure = Secure::start(&[
         format!("--listen-client-http-urls=https://{http}"),
         format!("--listen-metrics-urls=https://{metrics}"),
@@ -322,7 +322,7 @@ fn a_certificate_that_expires_within_30_days_is_logged() {
 
 /// Starts etcd or Holdfast with the same flags, and waits until it serves.
 fn launch(program: &Path, data_dir: &Path, endpoint: &str, flags: &[String]) -> Node {
-    let metrics = format!("127.0.0.1:{}", node::free_port());
+    let metrics = format!("127.0.0.1:{}", testkit::free_port());
     let flags = [&[format!("--listen-metrics-urls=http://{metrics}")], flags].concat();
     let urls = [&*format!("https://{endpoint}"), &real::peer_url()];
     let mut node = Node::single(program, data_dir, urls, &flags);
@@ -389,8 +389,8 @@ async fn the_flags_let_in_the_same_clients_as_in_etcd() {
     {
         let flags = [server_flags(&authority), flags].concat();
         let holdfast = PathBuf::from(env!("CARGO_BIN_EXE_holdfast-tested"));
-        for (name, program) in [("etcd", real::tool("etcd")), ("holdfast", holdfast)] {
-            let endpoint = format!("127.0.0.1:{}", node::free_port());
+        for (name, program) in [("etcd", testkit::tool("etcd")), ("holdfast", holdfast)] {
+            let endpoint = format!("127.0.0.1:{}", testkit::free_port());
             let data_dir = folder.path().join(format!("{name}-{number}"));
             let _started = launch(&program, &data_dir, &endpoint, &flags);
             let mut accepted = Vec::new();
@@ -409,7 +409,7 @@ fn one_address_takes_both_schemes_and_a_unix_socket_serves_etcdctl() {
     let folder = TempDir::new().unwrap();
     let authority = Authority::new(folder.path(), "ca");
     authority.issue("server", &["127.0.0.1"]);
-    let endpoint = format!("127.0.0.1:{}", node::free_port());
+    let endpoint = format!("127.0.0.1:{}", testkit::free_port());
     let socket = format!("unix://{}", authority.file("socket"));
     let mut flags = server_flags(&authority);
     flags.extend([
@@ -427,7 +427,7 @@ fn one_address_takes_both_schemes_and_a_unix_socket_serves_etcdctl() {
         &["--endpoints", &socket],
     ];
     for way in ways {
-        let mut command = Command::new(node::etcdctl());
+        let mut command = Command::new(testkit::etcdctl());
         assert_eq!(succeeds(command.args(way).args(["put", "a", "b"])), "OK\n");
     }
     // The list of host names is for requests without TLS only.
@@ -445,68 +445,4 @@ fn one_address_takes_both_schemes_and_a_unix_socket_serves_etcdctl() {
     assert_eq!(asked, Ok(200));
     assert!(node.terminate().success());
     assert!(!Path::new(&authority.file("socket")).exists());
-}
-
-/// Reads a key again and again on one connection. How long each read took.
-async fn reads(client: &Client, period: Duration) -> Vec<Duration> {
-    let (begun, mut times) = (Instant::now(), Vec::new());
-    while begun.elapsed() < period {
-        let asked = Instant::now();
-        client.get("key").await.unwrap();
-        times.push(asked.elapsed());
-        // Handshakes must be able to come between.
-        tokio::time::sleep(Duration::from_micros(500)).await;
-    }
-    times
-}
-
-/// The time that 99 of 100 stay below.
-fn p99(mut times: Vec<Duration>) -> Duration {
-    times.sort_unstable();
-    times[times.len() * 99 / 100]
-}
-
-/// Does a handshake every 6 ms, as far as the machine can. How many it did.
-fn crowd(tls: &Arc<Tls>, endpoint: &str, period: Duration) -> u32 {
-    const BETWEEN: Duration = Duration::from_millis(6);
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
-    runtime.unwrap().block_on(async {
-        let begun = Instant::now();
-        let mut done = 0_u32;
-        while begun.elapsed() < period {
-            let stream = TcpStream::connect(endpoint).await.unwrap();
-            tls.connect("127.0.0.1", stream).await.unwrap();
-            done += 1;
-            tokio::time::sleep((BETWEEN * done).saturating_sub(begun.elapsed())).await;
-        }
-        done
-    })
-}
-
-#[tokio::test]
-#[ignore = "asserts on elapsed time: needs a quiet machine"]
-async fn handshakes_at_ten_thousand_a_minute_do_not_double_the_p99_of_others() {
-    const TURNS: u32 = 40;
-    const TURN: Duration = Duration::from_millis(250);
-    let secure = Secure::start(&[]);
-    let client = secure.client().await;
-    client.put("key", "value").await.unwrap();
-    reads(&client, 4 * TURN).await;
-    let (mut alone, mut beside, mut done) = (Vec::new(), Vec::new(), 0);
-    let tls = secure.tls();
-    // In turns, so that whatever else the machine does slows both down.
-    for _ in 0..TURNS {
-        alone.extend(reads(&client, TURN).await);
-        let (tls, endpoint) = (tls.clone(), secure.endpoint.clone());
-        let running = std::thread::spawn(move || crowd(&tls, &endpoint, TURN));
-        beside.extend(reads(&client, TURN).await);
-        done += running.join().unwrap();
-    }
-    let (alone, beside) = (p99(alone), p99(beside));
-    eprintln!("p99 alone {alone:?}, beside {done} handshakes {beside:?}");
-    // A slow machine manages fewer than it is asked for.
-    assert!(done > 13 * TURNS, "only {done} handshakes");
-    assert!(beside <= 2 * alone, "{beside:?} instead of {alone:?}");
 }

@@ -1,6 +1,6 @@
 //! Clients that ask for much and read none of it: the server frees what they hold, and serves others.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use client::{Client, Keys};
@@ -14,6 +14,7 @@ use proto::etcd::etcdserverpb::request_op::Request as TxnOp;
 use proto::etcd::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
 use server::Running;
 use server::config::Invocation;
+use testkit::eventually_async;
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
 
@@ -168,14 +169,10 @@ async fn an_unread_stream_does_not_hold_its_revision_for_long() {
     };
     let unread = call(&mut requests, "RangeStream", &of_past).await;
     assert_eq!(reader.oldest_needed(), past, "what it is to read is kept");
-    let began = Instant::now();
-    while reader.oldest_needed() < now {
-        assert!(
-            began.elapsed() < Duration::from_secs(20),
-            "it is still kept"
-        );
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    eventually_async("the revision to be released", async || {
+        reader.oldest_needed() >= now
+    })
+    .await;
     let (status, text) = end(unread).await;
     assert_eq!(status, "14");
     assert!(text.starts_with("holdfast: "), "{text}");

@@ -4,12 +4,13 @@ use std::fs;
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use client::Client;
 use serde_json::Value;
 
-use crate::node::{Node, traced};
+use testkit::check;
+use testkit::eventually_async;
+use testkit::{Node, fault::traced};
 
 /// Starts a node that must end by itself; the error of its last line, after checks that hold for every refusal.
 fn refusal(data: &Path) -> String {
@@ -114,20 +115,12 @@ async fn killed(data: &Path) {
 
 /// Waits until the log is quiet. It then ends with a batch without entries, which says that all before it is synced.
 pub(crate) async fn quiet(data: &Path) {
-    let since = Instant::now();
-    loop {
+    eventually_async("a sync mark in the log", async || {
         let records = records(data);
-        let mut backwards = records.iter().rev();
-        let last = backwards.find(|record| record["kind"] != "committed");
-        if last.unwrap()["kind"] == "batch" {
-            return;
-        }
-        assert!(
-            since.elapsed().as_secs() < 20,
-            "the log marks nothing: {last:?}"
-        );
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+        let last = records.iter().rfind(|record| record["kind"] != "committed");
+        check(last.unwrap()["kind"] == "batch", last.cloned())
+    })
+    .await;
 }
 
 /// The log line of a start that has cut a torn tail.

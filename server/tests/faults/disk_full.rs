@@ -1,6 +1,6 @@
 //! A disk that fills up and gets room again, on a real ext4 of its own.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use client::Client;
 use proto::etcd::etcdserverpb::{
@@ -11,8 +11,10 @@ use rustix::process::Signal;
 use tokio::task::JoinHandle;
 use tonic::{Code, Status};
 
-use crate::node::Node;
-use crate::node::disk::Disk;
+use testkit::Node;
+use testkit::disk::Disk;
+use testkit::eventually;
+use testkit::eventually_async;
 
 const MIB: u64 = 1 << 20;
 /// The smallest budget: 16 MiB of memtables. All writes are accepted while 2 segments and twice that fit: 160 MiB.
@@ -24,7 +26,7 @@ async fn connect(node: &Node) -> Client {
 }
 
 fn put(key: &str, bytes: usize) -> PutRequest {
-    let value = crate::node::noise(bytes);
+    let value = testkit::noise(bytes);
     PutRequest {
         key: key.to_owned().into(),
         value: value.into(),
@@ -52,20 +54,17 @@ fn is_no_space(status: &Status) -> bool {
 async fn until<T, F: Future<Output = Result<T, Status>>>(
     wanted: bool,
     mut call: impl FnMut() -> F,
-) -> Duration {
-    let since = Instant::now();
-    loop {
-        match call().await {
-            Ok(_) if wanted => return since.elapsed(),
-            Err(status) if !wanted && is_no_space(&status) => return since.elapsed(),
-            Ok(_) => {}
-            // The write was accepted, and then waited for space longer than a request may take.
-            Err(status) if status.code() == Code::Unavailable => {}
-            Err(status) => assert!(is_no_space(&status), "{status:?}"),
+) {
+    eventually_async("the wanted outcome", async || match call().await {
+        Ok(_) => wanted,
+        // The write was accepted, and then waited for space longer than a request may take.
+        Err(status) if status.code() == Code::Unavailable => false,
+        Err(status) => {
+            assert!(is_no_space(&status), "{status:?}");
+            !wanted
         }
-        assert!(since.elapsed() < Duration::from_secs(40), "not in time");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    })
+    .await;
 }
 
 /// A small put, as a call that owns what it needs.
@@ -102,9 +101,7 @@ async fn writes_are_refused_on_a_full_disk_and_accepted_again_when_there_is_spac
             .filter(|file| file.file_name().to_string_lossy().ends_with(".wal"))
             .count()
     };
-    while segments() < 2 {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    eventually("a second segment", || segments() >= 2);
 
     // A little space is left: writes that free space are accepted.
     disk.leave(100 * MIB);
@@ -151,12 +148,11 @@ async fn writes_are_refused_on_a_full_disk_and_accepted_again_when_there_is_spac
 
     // No space is left: no write is accepted, and reads go on.
     disk.leave(0);
-    let took = until(false, || {
+    until(false, || {
         let client = client.clone();
         async move { client.kv().delete_range(delete("first")).await }
     })
     .await;
-    eprintln!("deletes refused after {took:?}, {} bytes free", disk.free());
     node.wait_for_log("the disk is full: every write is refused");
     let value = read(&client, "first").await;
 
@@ -182,14 +178,13 @@ async fn writes_are_refused_on_a_full_disk_and_accepted_again_when_there_is_spac
     assert_eq!(read(&client, "first").await.is_none(), deleted);
 
     disk.clear();
-    let took = until(true, || write(&client, "third")).await;
-    eprintln!("writes came back after {took:?}");
+    until(true, || write(&client, "third")).await;
     node.wait_for_log("there is space on the disk again");
     assert_eq!(read(&client, "third").await.expect("there").len(), 1);
     // The ballast is there again for the next time.
-    while !disk.data().join("member/ballast").exists() {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    eventually("the ballast", || {
+        disk.data().join("member/ballast").exists()
+    });
 }
 
 /// Puts as fast as possible until there is no space or no answer; each task returns the acknowledged keys.
@@ -197,7 +192,7 @@ fn writers(client: &Client, round: u32) -> Vec<JoinHandle<Vec<String>>> {
     let writers = (0..4).map(|writer| {
         let client = client.clone();
         tokio::spawn(async move {
-            let (mut kept, since) = (Vec::new(), Instant::now());
+            let mut kept = Vec::new();
             for count in 0.. {
                 let key = format!("{round}/{writer}/{count}");
                 match client.kv().put(put(&key, 256 << 10)).await {
@@ -213,7 +208,6 @@ fn writers(client: &Client, round: u32) -> Vec<JoinHandle<Vec<String>>> {
                         break;
                     }
                 }
-                assert!(since.elapsed() < Duration::from_secs(30), "never full");
             }
             kept
         })
@@ -255,11 +249,8 @@ async fn writes_that_slip_past_the_space_check_wait_and_no_acknowledged_one_is_l
         };
         client.kv().range(local).await.expect("reads go on");
         disk.clear();
-        let took = until(true, || write(&client, "probe")).await;
-        eprintln!(
-            "round {round}: {} acknowledged, writes came back after {took:?}",
-            acknowledged.len()
-        );
+        until(true, || write(&client, "probe")).await;
+        eprintln!("round {round}: {} acknowledged", acknowledged.len());
     }
     eprintln!(
         "writes that met the full disk: {} lines",
@@ -290,15 +281,10 @@ async fn a_node_that_waits_for_space_can_be_stopped() {
         // Stop the node at once, or after its writes have waited for a while.
         tokio::time::sleep(Duration::from_millis(700 * u64::from(round))).await;
         node.signal(Signal::TERM);
-        let since = Instant::now();
-        while !node.has_ended() {
-            assert!(since.elapsed() < Duration::from_secs(20), "it does not end");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        eventually_async("the node to exit", async || node.has_ended()).await;
         for writer in writers {
             acknowledged.extend(writer.await.expect("a writer"));
         }
-        let took = since.elapsed();
         let (code, lines) = node.wait();
         assert_eq!(code, Some(0));
         let count = |text: &str| lines.iter().filter(|line| line.contains(text)).count();
@@ -306,7 +292,7 @@ async fn a_node_that_waits_for_space_can_be_stopped() {
         let waits = count("waited for space on the disk until the node was stopped");
         waited += waits;
         eprintln!(
-            "round {round}: {} acknowledged, {waits} waited, ended after {took:?}",
+            "round {round}: {} acknowledged, {waits} waited",
             acknowledged.len(),
         );
         disk.clear();

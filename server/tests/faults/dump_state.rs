@@ -7,8 +7,8 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::node::Node;
-use crate::node::http::post;
+use testkit::Node;
+use testkit::http::post;
 
 fn dump(data: &Path, flags: &[&str]) -> (bool, String, String) {
     let output = Command::new(env!("CARGO_BIN_EXE_holdfast-tested"))

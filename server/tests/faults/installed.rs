@@ -12,7 +12,7 @@ use store::engine::rocks::{RocksEngine, RocksOptions};
 use store::snapshot::{Arrived, CHUNK, Received};
 use store::{Machine, Options};
 
-use crate::node::{Node, Signal};
+use testkit::{Node, Signal};
 
 async fn connect(node: &Node) -> Client {
     client::raw::connect(format!("http://{}", node.endpoint))

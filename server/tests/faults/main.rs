@@ -7,5 +7,3 @@ mod disk;
 mod disk_full;
 mod dump_state;
 mod installed;
-#[path = "../node/mod.rs"]
-mod node;

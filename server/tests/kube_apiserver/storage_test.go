@@ -1,5 +1,5 @@
 // Package kubeapiserver does with a cluster what kube-apiserver does: through its storage package, or through a whole
-// server. `make operators` builds it as the program kube-apiserver-check, and cargo's tests run that:
+// server. `.ci/tools.sh clients` builds it as the program kube-apiserver-check, and cargo's tests run that:
 //
 //	ENDPOINTS=https://..,https://.. PKI=folder kube-apiserver-check -test.run=TestStorage
 package kubeapiserver

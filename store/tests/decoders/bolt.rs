@@ -10,7 +10,7 @@ use store::bolt::read::{Bucket, Database, Seen};
 use store::bolt::write::Writer;
 use testkit::seed;
 
-use crate::fuzz::fuzz_made;
+use testkit::fuzz::fuzz_made;
 
 type Items = Vec<(Vec<u8>, Vec<u8>)>;
 

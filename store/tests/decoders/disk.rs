@@ -37,9 +37,8 @@ use store::{
     Record, StoreError, StoredMembership, Sweep, Swept, Vote, layout,
 };
 
-use crate::fuzz;
-use crate::fuzz::{fuzz, fuzz_made, write_corpus};
-use crate::log_common::{Results, entries, id, must, options};
+use testkit::fuzz;
+use testkit::fuzz::{fuzz, fuzz_made, write_corpus};
 
 /// Cases of each decoder that is quick.
 const CASES: u64 = 50_000;
@@ -422,8 +421,22 @@ fn repair(bytes: &mut [u8]) {
 fn log_options() -> LogOptions {
     LogOptions {
         tail_bytes: 0,
-        ..options(SEGMENT as u64)
+        segment_bytes: SEGMENT as u64,
+        ..LogOptions::new(0xc1, 0x3e)
     }
+}
+
+fn entries(term: u64, indexes: std::ops::Range<u64>, size: usize) -> Vec<Entry> {
+    let entry = |index| Entry {
+        id: LogId { term, index },
+        payload: Payload::Commands(vec![index as u8; size].into()),
+    };
+    indexes.map(entry).collect()
+}
+
+/// A callback for a write that must succeed.
+fn must() -> store::log::Done {
+    Box::new(|result| result.unwrap())
 }
 
 #[test]
@@ -450,11 +463,14 @@ fn logs() {
         if last.index > u64::MAX / 2 {
             return dumped;
         }
-        let results = Results::default();
         let new = entries(last.term, range.end..range.end + 2, 30);
-        log.append(new.clone(), results.done(1));
+        let (sender, appended) = std::sync::mpsc::channel();
+        log.append(
+            new.clone(),
+            Box::new(move |result| sender.send(result).unwrap()),
+        );
         worker.run_once();
-        assert_eq!(results.taken(), [(1, true)]);
+        appended.try_recv().unwrap().unwrap();
         drop((log, worker));
         disk.restart();
         let (log, ..) = Log::open(Arc::new(disk), log_options()).unwrap();
@@ -722,12 +738,12 @@ fn write_the_corpus() {
     log.save_vote(vote, must());
     log.append(entries(1, 0..20, 150), must());
     worker.run_once();
-    log.truncate_after(Some(id(1, 15)), must());
+    log.truncate_after(Some(LogId { term: 1, index: 15 }), must());
     log.append(entries(2, 16..24, 300), must());
-    log.save_committed(id(1, 7));
+    log.save_committed(LogId { term: 1, index: 7 });
     worker.run_once();
     logs.push(put_segments(&disk));
-    log.purge(id(2, 17), must());
+    log.purge(LogId { term: 2, index: 17 }, must());
     log.append(entries(2, 24..26, 10), must());
     worker.run_once();
     worker.mark();

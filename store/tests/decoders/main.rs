@@ -4,7 +4,3 @@
 
 mod bolt;
 mod disk;
-#[path = "../fuzz/mod.rs"]
-mod fuzz;
-#[path = "../log/common/mod.rs"]
-mod log_common;

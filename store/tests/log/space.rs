@@ -9,13 +9,14 @@ use std::io;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::ThreadId;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use store::Vote;
 use store::fs::{SimFs, WalFile, WalFs};
 use store::log::Log;
 
 use crate::common::{Results, all, entries, options};
+use testkit::eventually;
 
 /// A folder in which no file can be made while the disk is full. Existing files can be written: their blocks are taken.
 #[derive(Clone)]
@@ -80,45 +81,36 @@ impl WalFs for Scarce {
     }
 }
 
-fn wait_for(what: &str, mut is_so: impl FnMut() -> bool) {
-    let since = Instant::now();
-    while !is_so() {
-        assert!(since.elapsed() < Duration::from_secs(20), "{what}");
-        std::thread::sleep(Duration::from_millis(2));
-    }
-}
-
 #[test]
 fn the_log_waits_while_the_disk_is_full_and_then_continues() {
     let disk = Scarce::new();
     let open = || Log::open(Arc::new(disk.clone()), options(16 << 10)).unwrap();
     let (log, worker, _) = open();
     let thread = std::thread::spawn(move || worker.run());
-    wait_for("the next segment", || log.is_next_ready());
+    eventually("the next segment", || log.is_next_ready());
 
     disk.fill(true);
     let results = Results::default();
-    let (mut appended, since) = (0, Instant::now());
+    let mut appended = 0;
     // Append more than this segment and the next one hold.
-    while !log.is_starved() {
+    eventually("the log to run out of segments", || {
         log.append(entries(1, appended..appended + 1, 1000), results.done(0));
         appended += 1;
-        assert!(since.elapsed().as_secs() < 20, "where does it go?");
-        std::thread::sleep(Duration::from_millis(1));
-    }
+        log.is_starved()
+    });
     assert!(!log.is_next_ready());
     let acknowledged = results.taken().len() as u64;
     assert!(acknowledged < appended && log.failure().is_none());
     assert_eq!(log.synced_index(), acknowledged.checked_sub(1));
     // What waits is not acknowledged, and can be read.
-    wait_for("several tries", || disk.refused.load(Ordering::Relaxed) > 2);
+    eventually("several tries", || disk.refused.load(Ordering::Relaxed) > 2);
     assert_eq!(all(&log).unwrap(), entries(1, 0..appended, 1000));
     assert_eq!(results.taken().len(), 0);
 
     disk.fill(false);
     log.wait_synced(appended - 1).unwrap();
     assert!(!log.is_starved());
-    wait_for("the next segment", || log.is_next_ready());
+    eventually("the next segment", || log.is_next_ready());
     log.append(entries(1, appended..appended + 40, 1000), results.done(0));
     log.wait_synced(appended + 39).unwrap();
     assert!(results.taken().iter().all(|(_, is_ok)| *is_ok));
@@ -135,7 +127,7 @@ fn a_log_that_waits_for_space_can_be_closed() {
     let open = || Log::open(Arc::new(disk.clone()), options(16 << 10)).unwrap();
     let (log, worker, _) = open();
     let thread = std::thread::spawn(move || worker.run());
-    wait_for("the next segment", || log.is_next_ready());
+    eventually("the next segment", || log.is_next_ready());
     disk.fill(true);
     let results = Results::default();
     let mut appended = 0;
@@ -165,7 +157,7 @@ fn a_completely_full_log_opens_again_and_saves_votes_without_free_space() {
     let open = || Log::open(Arc::new(disk.clone()), options(16 << 10)).unwrap();
     let (log, worker, _) = open();
     let thread = std::thread::spawn(move || worker.run());
-    wait_for("the next segment", || log.is_next_ready());
+    eventually("the next segment", || log.is_next_ready());
     disk.fill(true);
     let results = Results::default();
     let mut appended = 0;
@@ -189,7 +181,7 @@ fn a_completely_full_log_opens_again_and_saves_votes_without_free_space() {
             ..Vote::default()
         };
         log.save_vote(vote, voted.done(0));
-        wait_for("the vote", || {
+        eventually("the vote", || {
             assert!(!log.is_starved(), "the vote of term {term} waits for space");
             !voted.taken().is_empty()
         });

@@ -2,13 +2,11 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::mpsc;
-use std::time::Instant;
 
 use store::fs::{RealFs, WalFs, observed};
 use store::log::{Log, LogOptions};
 
-use crate::common::{all, entries, id, ignored, must, options};
+use crate::common::{all, entries, id, must, options};
 
 #[test]
 fn closing_writes_everything_and_ends_the_worker() {
@@ -99,51 +97,4 @@ fn an_observer_sees_the_syncs_that_writes_wait_for() {
     log.append(entries(1, 2..4, 10), must());
     worker.run_once();
     assert_eq!(count.load(Ordering::Relaxed), opened + 1);
-}
-
-/// Prints how fast the log is; run it by name with `--ignored --nocapture`.
-#[test]
-#[ignore = "prints figures and asserts nothing: cargo test --workspace --test log threads -- --ignored --nocapture"]
-#[expect(
-    clippy::print_stdout,
-    clippy::disallowed_methods,
-    reason = "figures are what it is for"
-)]
-fn figures_of_appends() {
-    const SECONDS: f64 = 2.0;
-    for batch in [1, 16, 256] {
-        let folder = tempfile::tempdir_in(".").unwrap();
-        let (log, worker, _) =
-            Log::open(Arc::new(RealFs::new(folder.path())), LogOptions::new(1, 1)).unwrap();
-        let thread = std::thread::spawn(move || worker.run());
-        let payload = entries(1, 0..1, 256).remove(0).payload;
-        let (started, mut index, mut laps) = (Instant::now(), 0, Vec::new());
-        while started.elapsed().as_secs_f64() < SECONDS {
-            let (tx, rx) = mpsc::channel();
-            let entries = (index..index + batch)
-                .map(|index| store::Entry {
-                    id: id(1, index),
-                    payload: payload.clone(),
-                })
-                .collect();
-            let lap = Instant::now();
-            log.append(entries, Box::new(move |result| tx.send(result).unwrap()));
-            rx.recv().unwrap().unwrap();
-            laps.push(lap.elapsed());
-            index += batch;
-            if index % (batch * 1024) == 0 {
-                log.purge(id(1, index.saturating_sub(1000 * batch)), ignored());
-            }
-        }
-        let rate = index as f64 / started.elapsed().as_secs_f64();
-        laps.sort();
-        let percentile = |percent: usize| laps[(laps.len() - 1) * percent / 100];
-        println!(
-            "batch {batch}: {rate:.0} entries/s, p50 {:?}, p99 {:?}",
-            percentile(50),
-            percentile(99)
-        );
-        log.close();
-        thread.join().unwrap();
-    }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use tokio::sync::watch;
 
-use crate::histogram::Latency;
+use crate::latency::Latency;
 use crate::load::drive::{self, Link, Place, Signals};
 use crate::load::watch::reader_links;
 use crate::load::watch::readers::Readers;

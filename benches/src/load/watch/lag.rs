@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use tokio::sync::watch;
 
-use crate::histogram::Histogram;
+use crate::latency::Histogram;
 use crate::load::drive::{self, Link, Place, Schedule, Signals};
 use crate::load::watch::once::Order;
 use crate::load::watch::readers::Readers;

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::histogram::Histogram;
+use crate::latency::Histogram;
 use crate::load::drive::{self, Link, Place, Schedule, Signals};
 use crate::load::unary::Workers;
 use crate::load::{Fanout, Outcome, Plan, Sample, Work, outcome, share};

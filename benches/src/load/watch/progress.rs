@@ -9,7 +9,7 @@ use bytes::Bytes;
 use proto::etcd::etcdserverpb::watch_request::RequestUnion;
 use proto::etcd::etcdserverpb::{WatchProgressRequest, WatchRequest};
 
-use crate::histogram::Histogram;
+use crate::latency::Histogram;
 use crate::load::drive::{self, Place, Schedule, Signals};
 use crate::load::unary::nanoseconds;
 use crate::load::watch::links;

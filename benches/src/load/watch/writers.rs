@@ -5,13 +5,14 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Instant;
 
 use anyhow::Result;
+use rand::rngs::SmallRng;
+use rand::{Rng as _, SeedableRng as _};
 
-use crate::histogram::Histogram;
+use crate::latency::Histogram;
 use crate::load::drive::{Schedule, Signals};
 use crate::load::pace::Pace;
 use crate::load::unary::{PUT, RANGE, TXN, Worker, check_revision, nanoseconds};
 use crate::load::{PAGE, Plan, Portion};
-use crate::random::Random;
 use crate::wire::{Channel, Method, Request};
 
 /// Stamps puts and reads the stamps of events: nanoseconds since it was made.
@@ -126,12 +127,12 @@ impl Writers {
         signals: &Signals,
         schedule: Schedule,
     ) -> Result<()> {
-        let (mut kinds, mut random) = (self.kinds.clone(), Random::new(number as u64));
+        let (mut kinds, mut random) = (self.kinds.clone(), SmallRng::seed_from_u64(number as u64));
         while let Some(turn) = self.pace.turn(signals, schedule).await {
-            let place = random.next() as f64 / u64::MAX as f64;
+            let place = random.random::<u64>() as f64 / u64::MAX as f64;
             let place = kinds.iter().position(|kind| place < kind.until);
             let kind = &mut kinds[place.unwrap_or(0)];
-            let key = kind.keys.start + random.below(kind.keys.end - kind.keys.start);
+            let key = kind.keys.start + random.random_range(0..kind.keys.end - kind.keys.start);
             let stamp = self.clock.at(turn.begin);
             if turn.is_missed {
                 self.latencies.record(self.clock.now() - stamp);

@@ -1,8 +1,6 @@
-//! What can be compared: the servers, the works and the goals of each contest.
+//! What can be compared: the servers and the workloads of each contest.
 
 use crate::load::Work;
-use crate::report::Goal;
-use crate::report::Limit::{AtMost, RatioAtLeast, RatioAtMost};
 use crate::servers::Kind;
 
 /// Memory with many keys, and restarts on them.
@@ -26,12 +24,10 @@ pub(super) enum Contest {
 }
 
 impl Contest {
-    /// The one that is measured, the one beside it, and perhaps a lower bound.
+    /// The server that is measured, and the one that it is compared with.
     pub(super) fn servers(self) -> &'static [Kind] {
         match self {
-            Contest::Node => &[Kind::Holdfast, Kind::Etcd, Kind::Echo],
-            // The echo server says little about a cluster: most of a cluster's work is between the members.
-            Contest::Cluster => &Kind::BOTH,
+            Contest::Node | Contest::Cluster => &Kind::BOTH,
             Contest::Api => &[Kind::Api, Kind::EtcdPort],
         }
     }
@@ -66,13 +62,11 @@ impl Contest {
     /// What a reader of the tables must know.
     pub(super) fn words(self) -> &'static str {
         match self {
-            Contest::Node => {
-                "Goals that are ratios were set beside etcd 3.5.1. The first line says which etcd was measured here."
-            }
+            Contest::Node => "Each server is a single node.",
             Contest::Cluster => {
                 "Each server is a cluster of three members on this machine, and `us` adds their CPU up. Clients \
                  connect to each member in turn, except that the client of `put-lone` talks only to the leader, and \
-                 that of `put-lone-follower` only to a follower. The goals are ratios to etcd in the same table."
+                 that of `put-lone-follower` only to a follower."
             }
             Contest::Api => {
                 "The API speaks JSON over HTTP/2, the etcd port of the same node gRPC. Objects are ConfigMaps of 1 KiB \
@@ -84,60 +78,7 @@ impl Contest {
             }
         }
     }
-
-    /// Goals of works, in the columns of their table, and of single figures.
-    pub(super) fn goals(self) -> &'static [Goal] {
-        match self {
-            Contest::Node => NODE,
-            Contest::Cluster => CLUSTER,
-            Contest::Api => API,
-        }
-    }
 }
-
-/// Machines differ, so CPU counts as a ratio: the most that holdfast may take for an operation (us), to what etcd 3.5.1
-/// took when the goal was set. Memory does not depend on the machine, and etcd's depends on when its garbage was last
-/// collected.
-const NODE: &[Goal] = &[
-    ("put", "us", RatioAtMost(24.0 / 49.0)),
-    ("put", "ops/s", RatioAtLeast(1.9)),
-    ("update", "us", RatioAtMost(29.0 / 58.0)),
-    ("get", "us", RatioAtMost(18.0 / 27.0)),
-    ("get-serializable", "us", RatioAtMost(16.0 / 22.0)),
-    ("list-500", "us", RatioAtMost(350.0 / 1_080.0)),
-    ("list-10000", "us", RatioAtMost(6_000.0 / 17_000.0)),
-    ("watch", "us", RatioAtMost(0.45 / 0.56)),
-    ("watch-streams", "us", AtMost(1.2)),
-    ("watch-progress", "p99 us", AtMost(5_000.0)),
-    ("resident memory, MB", "", AtMost(350.0)),
-    ("restart after SIGTERM, s", "", AtMost(0.7)),
-    ("restart after SIGKILL, s", "", AtMost(1.5)),
-    ("memory of an idle watcher, KiB", "", AtMost(1.0)),
-    ("memory of an idle stream, KiB", "", AtMost(32.0)),
-];
-
-const CLUSTER: &[Goal] = &[
-    ("put", "us", RatioAtMost(0.40)),
-    ("put", "ops/s", RatioAtLeast(2.3)),
-    ("put-lone", "p50 us", RatioAtMost(0.65)),
-    ("update", "us", RatioAtMost(0.35)),
-    ("get", "us", RatioAtMost(0.50)),
-    ("watch", "us", RatioAtMost(0.40)),
-    ("watch-paced", "p99 us", RatioAtMost(0.50)),
-    ("watch-connections", "us", RatioAtMost(0.45)),
-    ("watch-keys", "us", RatioAtMost(0.35)),
-    ("watch-progress", "p99 us", AtMost(5_000.0)),
-    ("keep-alive", "us", RatioAtMost(0.50)),
-];
-
-const API: &[Goal] = &[
-    ("get", "us", AtMost(40.0)),
-    ("list", "us", AtMost(10_000.0)),
-    ("update", "us", AtMost(80.0)),
-    ("watch", "us", RatioAtMost(1.5)),
-    ("idle memory, MB", "", AtMost(80.0)),
-    ("start to ready, ms", "", AtMost(1_000.0)),
-];
 
 #[cfg(test)]
 mod tests {

@@ -3,63 +3,76 @@
 //! Within a round all servers do a work before the next work begins, and the order of the servers changes with
 //! each round: what slows the machine down for a while then hits all of them.
 
+mod auth;
 mod contest;
 
 use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use rustix::process::Signal;
 use serde::Serialize;
-use serde_json::json;
 
-use crate::args::{Args, Command, Misuse};
+use crate::cli::{self, Invocation, reject_if};
 use crate::load::{self, Outcome, Plan, Work};
-use crate::measures::disk::{self, Syncs};
-use crate::report::{self, Figure, Found, Layout, Limit, Report, number};
-use crate::servers::{self, Cluster, Conditions, Kind, MEMBERS, Server, Side, Sides};
+use crate::report::{Found, Layout, OutputArgs, Report, number};
+use crate::servers::{
+    Cluster, Conditions, Kind, MEMBERS, Server, Side, Sides, SidesArgs, member_count,
+};
 use crate::wire::Endpoint;
 
 use contest::{BULK, Contest, PUT_LONE_FOLLOWER};
 
-/// `holdfast-bench compare`.
-pub(crate) const COMMAND: Command = Command {
-    name: "compare",
-    about: "CPU, rate and latency of every operation",
-    help: &[
-        "\
-the same works on holdfast, etcd and a bare echo server in turn; prints tables
-  --nodes N           1, or 3: clusters of three members on this machine, without echo, bulk, watch-streams and
-                      watch-idle (1)
-  --api               the resource API beside the etcd port of the same node, with the works
-                      create      new ConfigMaps of 1 KiB
-                      get         random ones of 10,000
-                      list        10,000 in one answer
-                      update      change the newest versions
-                      watch       changes delivered to 1,000 watchers of a namespace on 100 connections
-                      idle        memory of a fresh node, and how soon it is ready
-  --tls               clients use TLS and show a certificate; without echo, and not with --api
-  --rounds N          rounds, each with every work on every server (3)
-  --works A,B,..      only these: the works of `load`, and `bulk` (memory and restarts);
-                      of three nodes `put-lone-follower`, too: a lone client of a follower
-  --seconds S         of each run (60 for put, 30 for update, 15 for the others; 10 with --api)
-  --quick             one short round, to see that everything works; its figures mean nothing",
-        servers::HELP,
-        report::HELP,
-    ],
-    run: main,
-};
+/// Options of `compare`.
+#[derive(clap::Args)]
+#[command(after_help = workload_help())]
+pub(crate) struct Args {
+    /// Members per cluster, 1 or 3
+    #[arg(long, value_name = "N", default_value = "1", value_parser = member_count)]
+    nodes: usize,
+    /// Compare Holdfast's Kubernetes API with its own etcd port instead, using ConfigMaps of 1 KiB
+    #[arg(long, conflicts_with_all = ["nodes", "tls", "auth", "servers"])]
+    api: bool,
+    /// Clients connect with mutual TLS
+    #[arg(long)]
+    tls: bool,
+    /// Enable authentication; clients use the token of a user with access to one key prefix. Skips bulk
+    #[arg(long)]
+    auth: bool,
+    /// Run only these workloads (see below)
+    #[arg(long, value_delimiter = ',')]
+    workloads: Vec<String>,
+    /// How often each workload runs on each server (default: 3; with --quick: 1)
+    #[arg(long, value_name = "N", value_parser = cli::at_least::<usize>(1))]
+    rounds: Option<usize>,
+    /// Duration of each run (default: 60 for put, 30 for update, otherwise 15; with --api: 10)
+    #[arg(long, value_parser = cli::seconds)]
+    seconds: Option<Duration>,
+    /// Short, small runs to check the setup; the results are not meaningful
+    #[arg(long, conflicts_with = "seconds")]
+    quick: bool,
+    #[command(flatten)]
+    sides: SidesArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+fn workload_help() -> String {
+    let [node, cluster, api] = [Contest::Node, Contest::Cluster, Contest::Api].map(|contest| {
+        let names = contest.works().into_iter().map(|(name, _)| name);
+        names.collect::<Vec<_>>().join(", ")
+    });
+    format!("Workloads:\n  --nodes 1: {node}\n  --nodes 3: {cluster}\n  --api: {api}")
+}
 
 /// Time that memory gets to settle after the last write.
 const SETTLE: Duration = Duration::from_secs(3);
-/// How much longer than a round trip and a sync a lone put may take.
-const LONE_PUT_GOAL_US: f64 = 70.0;
 /// Bytes of an object as a client of the resource API sends it, and of the value of a key beside it.
 const OBJECT_SIZE: usize = 1024;
 
 /// The table of all works that count operations.
-const OPERATIONS: &str = "work";
+const OPERATIONS: &str = "workload";
 const COLUMNS: &[&str] = &["us", "ops/s", "p50 us", "p99 us"];
 
 /// Figures that do not count per operation, with their names and units.
@@ -96,49 +109,37 @@ struct Scope {
     /// Of each run, if it was given.
     duration: Option<Duration>,
     is_quick: bool,
-    has_tls: bool,
+    has_auth: bool,
 }
 
 impl Scope {
     fn of(args: &Args) -> Result<Scope> {
-        let contest = match (args.value("nodes")?.unwrap_or(1), args.is_set("api")) {
-            (1, false) => Contest::Node,
-            (1, true) => Contest::Api,
-            (MEMBERS, false) => Contest::Cluster,
-            (nodes, _) => {
-                let fault = format!("--nodes {nodes}: it is 1, or {MEMBERS} without --api");
-                return Err(Misuse(fault).into());
-            }
+        let contest = match args.nodes {
+            _ if args.api => Contest::Api,
+            MEMBERS => Contest::Cluster,
+            _ => Contest::Node,
         };
-        let has_tls = args.is_set("tls");
-        if has_tls && contest == Contest::Api {
-            let fault = "--tls: not with --api, whose clients are measured without TLS";
-            return Err(Misuse(fault.to_owned()).into());
-        }
         let mut works = contest.works();
+        // Its restarts would invalidate the token.
+        works.retain(|(name, _)| !(args.auth && *name == BULK));
         let names: Vec<_> = works.iter().map(|(name, _)| *name).collect();
-        let names = args.choice("works", &names)?;
-        works.retain(|(name, _)| names.contains(name));
-        let is_quick = args.is_set("quick");
-        let rounds = args.value("rounds")?;
-        let rounds = rounds.unwrap_or(if is_quick { 1 } else { 3 });
-        ensure!(rounds > 0, "at least one round is needed");
+        for name in &args.workloads {
+            reject_if(
+                !names.contains(&name.as_str()),
+                format!("--workloads: `{name}` is not one of {}", names.join(", ")),
+            )?;
+        }
+        if !args.workloads.is_empty() {
+            works.retain(|(name, _)| args.workloads.iter().any(|selected| selected == name));
+        }
         Ok(Scope {
             contest,
             works,
-            rounds,
-            duration: load::seconds(args, "seconds")?,
-            is_quick,
-            has_tls,
+            rounds: args.rounds.unwrap_or(if args.quick { 1 } else { 3 }),
+            duration: args.seconds,
+            is_quick: args.quick,
+            has_auth: args.auth,
         })
-    }
-
-    /// Who takes part. The echo server has no TLS.
-    fn servers(&self) -> &'static [Kind] {
-        match self.has_tls {
-            true => &Kind::BOTH,
-            false => self.contest.servers(),
-        }
     }
 
     /// All runs in their order.
@@ -148,13 +149,8 @@ impl Scope {
             for &(name, work) in &self.works {
                 let begin = jobs.len();
                 for side in servers {
-                    let is_included = match side.kind {
-                        Kind::Echo => work.is_some_and(Work::is_echoed),
-                        // Without work, it is the same node as that of the API.
-                        Kind::EtcdPort => work.is_some(),
-                        _ => true,
-                    };
-                    if is_included {
+                    // Without a workload, it is the same node as that of the API.
+                    if side.kind != Kind::EtcdPort || work.is_some() {
                         jobs.push(Job {
                             round,
                             name,
@@ -171,8 +167,14 @@ impl Scope {
         jobs
     }
 
-    /// The plan of a work on a server, or on all members of a cluster.
-    fn plan(&self, kind: Kind, work: Work, endpoints: Vec<Endpoint>, pids: Vec<u32>) -> Plan {
+    /// Runs a workload on a server, or on the members of a cluster.
+    fn load(
+        &self,
+        kind: Kind,
+        work: Work,
+        endpoints: Vec<Endpoint>,
+        pids: Vec<u32>,
+    ) -> Result<Outcome> {
         let mut plan = Plan::new(work, endpoints);
         plan.pids = pids;
         plan.duration = self.duration(work);
@@ -186,7 +188,10 @@ impl Scope {
         if self.is_quick {
             plan.shorten();
         }
-        plan
+        if self.has_auth {
+            auth::enable(&mut plan)?;
+        }
+        load::run(&plan)
     }
 
     fn duration(&self, work: Work) -> Duration {
@@ -214,13 +219,13 @@ impl Scope {
     }
 }
 
-fn main(args: &Args) -> Result<()> {
+pub(crate) fn main(args: &Args, invocation: &Invocation) -> Result<()> {
     let scope = Scope::of(args)?;
     let Sides {
         servers,
         folder,
         conditions,
-    } = Sides::of(args, scope.servers())?;
+    } = Sides::of(&args.sides, scope.contest.servers(), args.tls)?;
     let jobs = scope.jobs(&servers);
     eprintln!(
         "holdfast-bench: {} runs, about {} s; data in {}",
@@ -229,17 +234,8 @@ fn main(args: &Args) -> Result<()> {
         folder.path.display()
     );
     let begin = Instant::now();
-    let (mut disk, mut runs) = (Vec::new(), Vec::new());
+    let mut runs = Vec::new();
     for job in &jobs {
-        if disk.len() < job.round {
-            let duration = Duration::from_secs(if scope.is_quick { 1 } else { 5 });
-            let syncs = disk::measure(&folder.path, duration)?;
-            eprintln!(
-                "round {}: write and fdatasync p50 {:.0} us",
-                job.round, syncs.latency.p50_us
-            );
-            disk.push(syncs);
-        }
         let run = run(&scope, job, &folder.path.join("server"))
             .with_context(|| format!("{} on {}", job.name, job.side.kind.name()))?;
         eprintln!(
@@ -251,8 +247,8 @@ fn main(args: &Args) -> Result<()> {
         );
         runs.push(run);
     }
-    let report = report(&scope, conditions, &disk, &runs);
-    report.publish(args, &json!({ "fdatasync": disk, "works": runs }))
+    let report = report(&scope, conditions, &runs);
+    report.publish(&args.output, invocation, &runs)
 }
 
 fn run(scope: &Scope, job: &Job<'_>, folder: &Path) -> Result<Run> {
@@ -264,15 +260,16 @@ fn run(scope: &Scope, job: &Job<'_>, folder: &Path) -> Result<Run> {
             job.side.run(folder, &[], |cluster: &mut Cluster| {
                 let leader = cluster.wait_until_healthy()?;
                 let endpoints = asked(job.name, cluster.endpoints(leader));
-                let load = load::run(&scope.plan(kind, work, endpoints, cluster.pids()))?;
-                is_leader_same = Some(cluster.leader() == Some(leader));
+                let load = scope.load(kind, work, endpoints, cluster.pids())?;
+                // With authentication enabled, the status request would need a token.
+                is_leader_same = (!scope.has_auth).then(|| cluster.leader() == Some(leader));
                 let watchers = watchers(&load);
                 Ok((Some(load), watchers))
             })?
         }
         Some(work) => job.side.run(folder, &[], |server: &mut Server| {
             let (endpoints, pids) = (vec![server.endpoint()], vec![server.pid()]);
-            let load = load::run(&scope.plan(kind, work, endpoints, pids))?;
+            let load = scope.load(kind, work, endpoints, pids)?;
             let found = if job.name == BULK {
                 ("with many keys", bulk(server, scope)?)
             } else {
@@ -397,7 +394,7 @@ fn progress(run: &Run) -> String {
     format!("{} on {}: {}", run.work, run.server, figures.join("; "))
 }
 
-fn report(scope: &Scope, conditions: Conditions, disk: &[Syncs], runs: &[Run]) -> Report {
+fn report(scope: &Scope, conditions: Conditions, runs: &[Run]) -> Report {
     let mut report = Report::new(conditions);
     report.say(format!(
         "Rounds: {}. A figure is the median over the rounds, with the least and the most in brackets. `us` is the CPU \
@@ -408,6 +405,9 @@ fn report(scope: &Scope, conditions: Conditions, disk: &[Syncs], runs: &[Run]) -
         report.say("A quick run, to see that everything works: its figures mean nothing.");
     }
     report.say(scope.contest.words());
+    if scope.has_auth {
+        report.say("Authentication is enabled. Clients use the token of a user with access to one key prefix.");
+    }
     let changed = runs.iter().filter(|run| run.is_leader_same == Some(false));
     let changed =
         changed.map(|run| format!("{} on {} (round {})", run.work, run.server, run.round));
@@ -419,17 +419,12 @@ fn report(scope: &Scope, conditions: Conditions, disk: &[Syncs], runs: &[Run]) -
         ));
     }
 
-    let sync = Figure::of(disk.iter().map(|syncs| syncs.latency.p50_us).collect());
-    let echo = runs.iter().filter(|run| run.server == Kind::Echo.name());
-    let echo = echo.filter(|run| run.work == Work::PutLone.name());
-    let echo = echo.filter_map(|run| Some(run.load.as_ref()?.latency.p50_us));
-    let mut goals = scope.contest.goals().to_vec();
-    if let Some((echo, sync)) = Figure::of(echo.collect()).zip(sync) {
-        let limit = Limit::AtMost(echo.median + sync.median + LONE_PUT_GOAL_US);
-        goals.push((Work::PutLone.name(), "p50 us", limit));
-    }
-
-    let servers: Vec<_> = scope.servers().iter().map(|kind| kind.name()).collect();
+    let servers: Vec<_> = scope
+        .contest
+        .servers()
+        .iter()
+        .map(|kind| kind.name())
+        .collect();
     let mut tables: Vec<&'static str> = Vec::new();
     for run in runs {
         if !tables.contains(&run.table) {
@@ -445,18 +440,11 @@ fn report(scope: &Scope, conditions: Conditions, disk: &[Syncs], runs: &[Run]) -
                 servers: &servers,
                 columns: COLUMNS,
                 ratios: if contest == Contest::Cluster { 4 } else { 1 },
-                goals: &goals,
             },
-            (_, Contest::Api) => Layout::of_figures(table, &servers[..1], &goals),
-            _ => Layout::of_figures(table, &servers[..2], &goals),
+            (_, Contest::Api) => Layout::of_figures(table, &servers[..1]),
+            _ => Layout::of_figures(table, &servers),
         };
         report.show(layout.table(&found));
-    }
-    if let Some(sync) = sync {
-        report.say(format!(
-            "The disk alone takes {} us for one write of 256 bytes with `fdatasync`.",
-            sync.with_spread()
-        ));
     }
     report
 }

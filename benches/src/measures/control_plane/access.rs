@@ -8,44 +8,33 @@ use futures_util::future::join_all;
 use http::Method;
 use serde_json::{Value, json};
 
+use super::SERVERS;
 use super::api::{Api, Call};
 use super::objects::{Calls, costs};
-use super::plane::{Plane, Setup};
-use super::{HOLDFAST, SERVERS};
-use crate::args::{Args, Command};
-use crate::report::{self, Found, Goal, Layout, Limit, Report};
+use super::plane::{Plane, Setup, SetupArgs};
+use crate::cli::{self, Invocation};
+use crate::report::{Found, Layout, OutputArgs, Report};
 use crate::servers::Certificates;
 use crate::wire::{self, Endpoint};
 
-/// `holdfast-bench access`.
-pub(crate) const COMMAND: Command = Command {
-    name: "access",
-    about: "what roles, tokens and another user's flood cost, beside kube-apiserver",
-    help: &[
-        "\
-server CPU of a get for three users, and its latency beside a flood, on one node of Holdfast and on kube-apiserver with etcd
-  --rounds N          times that each is measured (51)
-  --before PATH       an older binary of Holdfast; its gets are measured in the same rounds",
-        super::PROGRAMS,
-        report::HELP,
-    ],
-    run: main,
-};
+/// Options of `access`.
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// How often each request is measured
+    #[arg(long, value_name = "N", default_value = "51", value_parser = cli::at_least::<u32>(1))]
+    rounds: u32,
+    #[command(flatten)]
+    setup: SetupArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
 
 const ADMIN: &str = "get of an administrator, us";
 const ROLES: &str = "a role among 1,000 bindings adds, us";
-const BEFORE: &str = "get of an administrator on the older binary, us";
-const SINCE: &str = "a get with a role costs more than that, us";
 const HEADER: &str = "to receive a token adds, us";
 const TOKEN: &str = "to check it adds, us";
 const ALONE: &str = "p99 of a get alone, ms";
 const BESIDE: [(&str, &str); 2] = [("gets", "/m0"), ("lists", "")];
-
-const GOALS: &[Goal] = &[
-    (ROLES, "", Limit::AtMost(2.0)),
-    (SINCE, "", Limit::AtMost(2.0)),
-    (TOKEN, "", Limit::AtMost(3.0)),
-];
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const BINDINGS: usize = 1000;
@@ -54,29 +43,18 @@ const BINDINGS: usize = 1000;
 const FLOOD: usize = 1000;
 const PROBE: Duration = Duration::from_secs(3);
 
-fn main(args: &Args) -> Result<()> {
-    report::prepare(args)?;
-    let rounds: u32 = args.value("rounds")?.unwrap_or(51);
-    let names = args.choice("servers", &SERVERS)?;
-    let (setup, conditions) = Setup::new(args, &names, None)?;
+pub(crate) fn main(args: &Args, invocation: &Invocation) -> Result<()> {
+    let rounds = args.rounds;
+    let (setup, conditions) = Setup::new(&args.setup, None)?;
     let mut found = Vec::new();
-    for server in names {
+    for server in args.setup.servers() {
         let mut note = |row: &str, value: f64| {
             eprintln!("{server}: {row}: {value:.2}");
             found.push(Found::one(row, server, value));
         };
-        let mut run = |before: Option<&Plane>| {
-            setup.run(server, |plane| {
-                measure(plane, before, &setup.certificates, rounds, &mut note)
-            })
-        };
-        match args.text("before").filter(|_| server == HOLDFAST) {
-            Some(binary) => setup.run_other(binary, |before| {
-                make_maps(&mut before.api)?;
-                run(Some(before))
-            })?,
-            None => run(None)?,
-        }
+        setup.run(server, |plane| {
+            measure(plane, &setup.certificates, rounds, &mut note)
+        })?;
     }
     let mut report = Report::new(conditions);
     report.say(format!(
@@ -84,20 +62,15 @@ fn main(args: &Args) -> Result<()> {
          that keeps {FLOOD} requests open, and asks again at once after a 429. A list has 500 objects of 1 KiB. A figure is the median \
          of {rounds} rounds."
     ));
-    report.show(Layout::of_figures("request", &SERVERS, GOALS).table(&found));
-    report.publish(args, &found)
-}
-
-fn make_maps(api: &mut Api) -> Result<()> {
-    for number in 0..500 {
-        api.create(MAPS, &json!({ "metadata": { "name": format!("m{number}") }, "data": { "a": "x".repeat(700) } }))?;
-    }
-    Ok(())
+    report.show(Layout::of_figures("request", &SERVERS).table(&found));
+    report.publish(&args.output, invocation, &found)
 }
 
 /// Makes the objects and the bindings, and returns the token of a service account.
 fn prepare(api: &mut Api) -> Result<String> {
-    make_maps(api)?;
+    for number in 0..500 {
+        api.create(MAPS, &json!({ "metadata": { "name": format!("m{number}") }, "data": { "a": "x".repeat(700) } }))?;
+    }
     let rbac = "/apis/rbac.authorization.k8s.io/v1/namespaces/default";
     let rule = json!({ "verbs": ["get", "list"], "apiGroups": [""], "resources": ["configmaps"] });
     api.create(
@@ -128,7 +101,6 @@ fn prepare(api: &mut Api) -> Result<String> {
 
 fn measure(
     plane: &mut Plane,
-    before: Option<&Plane>,
     certificates: &Certificates,
     rounds: u32,
     note: &mut dyn FnMut(&str, f64),
@@ -143,22 +115,17 @@ fn measure(
     };
     let get = |client, _, _: &str| Call::get(format!("{MAPS}/m{client}"));
     let get_with_token = |client, number, version: &str| with_token(get(client, number, version));
-    let mut sorts: Vec<(&Plane, _, Calls<'_>)> = vec![
-        (plane, &plane.api, &get),
-        (plane, &user, &get),
+    let sorts: [(_, Calls<'_>); 4] = [
+        (&plane.api, &get),
+        (&user, &get),
         // Beside a good certificate, nobody looks at the token.
-        (plane, &user, &get_with_token),
-        (plane, &account, &get_with_token),
+        (&user, &get_with_token),
+        (&account, &get_with_token),
     ];
-    sorts.extend(before.map(|before| (before, &before.api, &get as Calls<'_>)));
     for _ in 0..rounds {
-        let [admin, by_role, unchecked, checked, ref then @ ..] = costs(&sorts)?[..] else {
+        let [admin, by_role, unchecked, checked] = costs(plane, &sorts)?[..] else {
             unreachable!("each sort has its cost");
         };
-        if let [then] = then {
-            note(BEFORE, *then);
-            note(SINCE, by_role - then);
-        }
         note(ADMIN, admin);
         note(ROLES, by_role - admin);
         note(HEADER, unchecked - by_role);

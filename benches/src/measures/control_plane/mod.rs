@@ -4,7 +4,6 @@
 pub(crate) mod access;
 mod api;
 pub(crate) mod objects;
-mod pace;
 mod plane;
 
 use std::time::{Duration, Instant};
@@ -12,36 +11,31 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use serde::Serialize;
 
-use crate::args::{Args, Command, Misuse};
-use crate::report::{self, Found, Goal, Layout, Limit, Report, Table, count};
+use crate::cli::{self, Invocation};
+use crate::report::{Found, Layout, OutputArgs, Report, Table, count};
 
-use plane::{Plane, Setup};
+use plane::{Plane, Setup, SetupArgs};
 
-/// `holdfast-bench control-plane`.
-pub(crate) const COMMAND: Command = Command {
-    name: "control-plane",
-    about: "what a server costs on which a real Kubernetes control plane starts pods",
-    help: &[
-        "\
-the real kube-controller-manager and kube-scheduler start pods on kwok's fake nodes: on one node of Holdfast, and on
-kube-apiserver with etcd; prints a table
-  --size NAME         usual: 3,000 pods on 500 nodes; large: 10,000 pods on 1,000 nodes (usual)
-  --pods N  --nodes N another size, to see that everything works
-  --rounds N          times that both run, in turn (3)
-  --qps N             requests a second that each controller and the scheduler may send (1000)",
-PROGRAMS,
-        report::HELP,
-    ],
-    run: main,
-};
-
-const PROGRAMS: &str = "
-the programs, which it starts on this machine with fresh data, and removes
-  --servers A,B       only these: holdfast, kube-apiserver
-  --holdfast PATH     binary to measure (target/dist/holdfast)
-  --folder DIR        where data folders go; decides which disk is measured (target/bench)
-`make kubernetes kwok etcd` builds the others. They come from the PATH, else from where make keeps them
-(${HOLDFAST_CACHE:-~/.cache/holdfast}/tools)";
+/// Options of `control-plane`.
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// Pods to start
+    #[arg(long, value_name = "N", default_value = "3000", value_parser = cli::at_least::<u32>(1))]
+    pods: u32,
+    /// Fake nodes to schedule them on
+    #[arg(long, value_name = "N", default_value = "500", value_parser = cli::at_least::<u32>(1))]
+    nodes: u32,
+    /// How often each server is measured
+    #[arg(long, value_name = "N", default_value = "3", value_parser = cli::at_least::<usize>(1))]
+    rounds: usize,
+    /// Client-side rate limit of each controller and of the scheduler
+    #[arg(long, value_name = "N", default_value = "1000", value_parser = cli::at_least::<u32>(1))]
+    qps: u32,
+    #[command(flatten)]
+    setup: SetupArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
 
 const HOLDFAST: &str = "holdfast";
 const KUBE_APISERVER: &str = "kube-apiserver";
@@ -56,14 +50,6 @@ const CLIENTS_CPU: &str = "CPU of its clients meanwhile, s";
 const PEAK: &str = "most server memory, MB";
 const END: &str = "server memory at the end, MB";
 
-/// A seventh of the CPU and an eighth of the memory are the least. A tenth is the aim.
-const USUAL_GOALS: &[Goal] = &[
-    (CPU, "", Limit::RatioAtMost(1.0 / 7.0)),
-    (PEAK, "", Limit::RatioAtMost(1.0 / 8.0)),
-    (END, "", Limit::RatioAtMost(1.0 / 8.0)),
-];
-const LARGE_GOALS: &[Goal] = &[(CPU, "", Limit::AtMost(25.0))];
-
 /// How long the programs may finish what they do, before the Deployments are created and after all pods run.
 const REST: Duration = Duration::from_secs(10);
 /// For so long, no more pods may begin to run.
@@ -71,11 +57,10 @@ const STANDSTILL: Duration = Duration::from_secs(180);
 /// Time between two words about how far it is.
 const NEWS: Duration = Duration::from_secs(10);
 
-/// How much there is to start, and what it may cost.
+/// How much there is to start.
 struct Size {
     nodes: u32,
     pods: u32,
-    goals: &'static [Goal],
 }
 
 /// What one server needed in one round.
@@ -101,13 +86,17 @@ struct Run {
     end_megabytes: f64,
 }
 
-fn main(args: &Args) -> Result<()> {
-    report::prepare(args)?;
-    let size = Size::of(args)?;
-    let rounds: usize = args.value("rounds")?.unwrap_or(3);
-    let qps: u32 = args.value("qps")?.unwrap_or(1_000);
-    let names = args.choice("servers", &SERVERS)?;
-    let (setup, conditions) = Setup::new(args, &names, Some(qps))?;
+pub(crate) fn main(args: &Args, invocation: &Invocation) -> Result<()> {
+    let Args {
+        pods,
+        nodes,
+        rounds,
+        qps,
+        ..
+    } = *args;
+    let size = Size { nodes, pods };
+    let names = args.setup.servers();
+    let (setup, conditions) = Setup::new(&args.setup, Some(qps))?;
     let mut runs = Vec::new();
     for round in 1..=rounds {
         let mut names = names.clone();
@@ -129,11 +118,11 @@ fn main(args: &Args) -> Result<()> {
 
     let mut report = Report::new(conditions);
     report.say(size.words(rounds, qps));
-    report.show(table(&runs, size.goals));
-    report.publish(args, &runs)
+    report.show(table(&runs));
+    report.publish(&args.output, invocation, &runs)
 }
 
-fn table(runs: &[Run], goals: &[Goal]) -> Table {
+fn table(runs: &[Run]) -> Table {
     let found = runs.iter().flat_map(|run| {
         let figures = [
             (ALL_RUN, run.seconds),
@@ -147,42 +136,16 @@ fn table(runs: &[Run], goals: &[Goal]) -> Table {
         figures.map(|(name, value)| Found::one(name, run.server, value))
     });
     let found: Vec<_> = found.collect();
-    Layout::of_figures("control plane", &SERVERS, goals).table(&found)
+    Layout::of_figures("control plane", &SERVERS).table(&found)
 }
 
 impl Size {
-    fn of(args: &Args) -> Result<Size> {
-        let (nodes, pods, goals) = match args.text("size").unwrap_or("usual") {
-            "usual" => (500, 3_000, USUAL_GOALS),
-            "large" => (1_000, 10_000, LARGE_GOALS),
-            other => {
-                let fault = format!("--size: `{other}` is neither usual nor large");
-                return Err(Misuse(fault).into());
-            }
-        };
-        let given = (args.value("nodes")?, args.value("pods")?);
-        let size = Size {
-            nodes: given.0.unwrap_or(nodes),
-            pods: given.1.unwrap_or(pods),
-            // The limits are for the whole sizes: a small one costs little more than the start.
-            goals: if given == (None, None) { goals } else { &[] },
-        };
-        if size.nodes == 0 || size.pods == 0 {
-            return Err(Misuse("--nodes and --pods: at least 1".to_owned()).into());
-        }
-        Ok(size)
-    }
-
     fn words(&self, rounds: usize, qps: u32) -> String {
-        let small = match self.goals.is_empty() {
-            true => " This is not one of the two sizes with goals: see --size.",
-            false => "",
-        };
         format!(
             "The real kube-controller-manager and kube-scheduler start {} pods of {} Deployments on {} of kwok's nodes, with at \
              most {qps} requests a second for each controller. `holdfast` is one node with its resource API; `kube-apiserver` \
              is that and its etcd, added up. `Meanwhile` is from the first Deployment until all pods are ready. The memory at \
-             the end is that after {REST:?} more. Rounds: {rounds}. A figure is the median over the rounds.{small}",
+             the end is that after {REST:?} more. Rounds: {rounds}. A figure is the median over the rounds.",
             count(self.pods.into()),
             api::deployments(self.pods).len(),
             count(self.nodes.into()),
@@ -266,53 +229,5 @@ impl Run {
             self.peak_megabytes,
             self.end_megabytes
         )
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{COMMAND, HOLDFAST, KUBE_APISERVER, Run, Size, USUAL_GOALS, table};
-    use crate::args::Args;
-
-    fn size(line: &str) -> Result<Size, String> {
-        let words = line.split(' ').map(str::to_owned).collect();
-        let args = Args::parse(words, COMMAND.help).unwrap();
-        Size::of(&args).map_err(|error| error.to_string())
-    }
-
-    #[test]
-    fn only_whole_sizes_have_goals() {
-        let large = size("control-plane --size large").unwrap();
-        assert_eq!(
-            (large.nodes, large.pods, large.goals.len()),
-            (1_000, 10_000, 1)
-        );
-        let small = size("control-plane --pods 300 --nodes 50").unwrap();
-        assert_eq!((small.nodes, small.pods, small.goals.len()), (50, 300, 0));
-        assert!(size("control-plane --size huge").is_err());
-        assert!(size("control-plane --pods 0").is_err());
-    }
-
-    #[test]
-    fn a_seventh_of_the_cpu_and_an_eighth_of_the_memory_meet_the_goals() {
-        let run = |server, cpu_seconds, megabytes| Run {
-            round: 1,
-            server,
-            nodes: 500,
-            pods: 3_000,
-            seconds: 30.0,
-            cpu_seconds,
-            cpu_seconds_in_all: cpu_seconds,
-            changes: 20_000,
-            clients_cpu_seconds: 40.0,
-            peak_megabytes: megabytes,
-            end_megabytes: megabytes,
-        };
-        let runs = [
-            run(HOLDFAST, 10.0, 130.0),
-            run(KUBE_APISERVER, 70.0, 1_000.0),
-        ];
-        let verdicts: Vec<_> = table(&runs, USUAL_GOALS).verdicts().collect();
-        assert_eq!(verdicts, [true, false, false]);
     }
 }

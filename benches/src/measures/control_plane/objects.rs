@@ -1,4 +1,4 @@
-//! What single requests cost a Kubernetes API: applies, updates with owners and rules, and very many definitions.
+//! What single requests cost a Kubernetes API: applies, updates with managed fields and CEL rules, and many CRDs.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -9,94 +9,63 @@ use rustix::process::Signal;
 use serde_json::{Map, Value, json};
 
 use super::api::{self, Call, DEPLOYMENTS};
-use super::pace::{Paced, pace, undisturbed};
-use super::plane::{Plane, Setup};
+use super::plane::{Plane, Setup, SetupArgs};
 use super::{HOLDFAST, SERVERS};
-use crate::args::{Args, Command};
-use crate::report::{self, Found, Goal, Layout, Limit, Report};
+use crate::cli::{self, Invocation, reject_if};
+use crate::report::{Found, Layout, OutputArgs, Report};
 use crate::servers::Server;
 
-/// `holdfast-bench objects`.
-pub(crate) const COMMAND: Command = Command {
-    name: "objects",
-    about: "what applies, rules and many definitions cost, beside kube-apiserver",
-    help: &[
-        "\
-server CPU of single requests, on one node of Holdfast and on kube-apiserver with etcd; prints a table
-  --rounds N          times that each request is measured (21)
-  --definitions N     definitions with five versions each, which only Holdfast gets (1000)
-  --before PATH       compare with an older binary of Holdfast instead, in the same rounds",
-        super::PROGRAMS,
-        report::HELP,
-    ],
-    run: main,
-};
+/// Options of `objects`.
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// How often each request is measured
+    #[arg(long, value_name = "N", default_value = "21", value_parser = cli::at_least::<u32>(1))]
+    rounds: u32,
+    /// CRDs to install, with five versions each, on Holdfast only; 0 skips this part (default: 1000)
+    #[arg(long, value_name = "N")]
+    crds: Option<u32>,
+    #[command(flatten)]
+    setup: SetupArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
 
 const APPLY: &str = "apply of a Deployment, us";
 const UPDATE: &str = "update of a Deployment, us";
 const UNOWNED: &str = "the same without managed fields, us";
 const OWNERS: &str = "managed fields add, %";
-const RULES: &str = "update of a custom object with 20 rules, us";
-const CALM_APPLY: &str = "the apply on undisturbed cores, us";
-const CALM_RULES: &str = "the 20 rules on undisturbed cores, us";
-const CALM: &str = "measurements on undisturbed cores";
-const PACE: &str = "a fixed piece of work, us";
-const INSTALL: &str = "all definitions are installed after, s";
+const RULES: &str = "update of a custom resource with 20 CEL rules, us";
+const INSTALL: &str = "all CRDs are installed after, s";
 const MEMORY: &str = "memory with them, MB";
 const DISCOVERY: &str = "first discovery after a change, ms";
 const OPENAPI: &str = "first index of OpenAPI after a change, ms";
 
 const START: &str = "a restart serves them after, s";
 
-const GOALS: &[Goal] = &[
-    (APPLY, "", Limit::AtMost(150.0)),
-    (OWNERS, "", Limit::AtMost(15.0)),
-    (RULES, "", Limit::AtMost(100.0)),
-    (CALM_APPLY, "", Limit::AtMost(150.0)),
-    (CALM_RULES, "", Limit::AtMost(100.0)),
-    (INSTALL, "", Limit::AtMost(60.0)),
-    (MEMORY, "", Limit::AtMost(300.0)),
-    (DISCOVERY, "", Limit::AtMost(50.0)),
-    (OPENAPI, "", Limit::AtMost(50.0)),
-    (START, "", Limit::AtMost(2.0)),
-];
-
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 const RULED: &str = "/apis/ruled.example.com/v1/namespaces/default/k0s";
 
-fn main(args: &Args) -> Result<()> {
-    report::prepare(args)?;
-    let (rounds, definitions) = (
-        args.value("rounds")?.unwrap_or(21),
-        args.value("definitions")?.unwrap_or(1000),
-    );
-    if let Some(before) = args.text("before") {
-        return beside_older(args, before, rounds);
-    }
-    let names = args.choice("servers", &SERVERS)?;
-    let (setup, conditions) = Setup::new(args, &names, None)?;
+pub(crate) fn main(args: &Args, invocation: &Invocation) -> Result<()> {
+    let names = args.setup.servers();
+    reject_if(
+        args.crds.is_some() && !names.contains(&HOLDFAST),
+        "--crds only applies to holdfast",
+    )?;
+    let (rounds, crds) = (args.rounds, args.crds.unwrap_or(1000));
+    let (setup, conditions) = Setup::new(&args.setup, None)?;
     let mut found = Vec::new();
     for server in names {
         let mut note = |row: &str, value: f64| {
             eprintln!("{server}: {row}: {value:.1}");
             found.push(Found::one(row, server, value));
         };
-        let mut paced = Vec::new();
         setup.run(server, |plane| {
             prepare(plane)?;
-            (0..rounds).try_for_each(|number| {
-                round(plane, number, &mut note).map(|more| paced.extend(more))
-            })
+            (0..rounds).try_for_each(|number| round(plane, number, &mut note))
         })?;
-        undisturbed(&paced).for_each(|one| note(one.row, one.value));
-        note(CALM, undisturbed(&paced).count() as f64);
-        paced
-            .iter()
-            .flat_map(|one| one.paces)
-            .for_each(|pace| note(PACE, pace));
-        if server == HOLDFAST && definitions > 0 {
+        if server == HOLDFAST && crds > 0 {
             setup.run_holdfast(|plane, holdfast| {
-                many_definitions(plane, definitions, &mut note)?;
+                many_definitions(plane, crds, &mut note)?;
                 note(START, restart(plane, holdfast)?);
                 Ok(())
             })?;
@@ -105,38 +74,11 @@ fn main(args: &Args) -> Result<()> {
     let mut report = Report::new(conditions);
     report.say(format!(
         "{} clients share one connection with TLS, and each changes an object of its own. Times in us are the CPU of the server for one \
-         request; `kube-apiserver` is that and its etcd. A figure is the median of {rounds} rounds. There are {definitions} definitions. \
-         Cores count as undisturbed if a fixed piece of work, done before and after, took at most a quarter longer than at its best.",
+         request; `kube-apiserver` is that and its etcd. A figure is the median of {rounds} rounds. There are {crds} CRDs.",
         api::CLIENTS
     ));
-    report.show(Layout::of_figures("request", &SERVERS, GOALS).table(&found));
-    report.publish(args, &found)
-}
-
-/// The two binaries take turns, so a change in the speed of the machine meets both.
-fn beside_older(args: &Args, binary: &str, rounds: u32) -> Result<()> {
-    const NAMES: [&str; 2] = [HOLDFAST, "before"];
-    let (setup, conditions) = Setup::new(args, &[HOLDFAST], None)?;
-    let mut found = Vec::new();
-    setup.run_other(binary, |before| {
-        prepare(before)?;
-        setup.run(HOLDFAST, |now| {
-            prepare(now)?;
-            let sides = NAMES.into_iter().zip([&*now, &*before]);
-            (0..rounds)
-                .flat_map(|number| sides.clone().map(move |side| (number, side)))
-                .try_for_each(|(number, (name, plane))| {
-                    round(plane, number, &mut |row, value| {
-                        found.push(Found::one(row, name, value))
-                    })
-                    .map(drop)
-                })
-        })
-    })?;
-    let mut report = Report::new(conditions);
-    report.say(format!("Times in us are the CPU of the server for one request. A figure is the median of {rounds} rounds."));
-    report.show(Layout::of_figures("request", &NAMES, GOALS).table(&found));
-    report.publish(args, &found)
+    report.show(Layout::of_figures("request", &SERVERS).table(&found));
+    report.publish(&args.output, invocation, &found)
 }
 
 /// Makes a call from the number of a client, that of the call, and the `resourceVersion` in the client's last answer.
@@ -147,12 +89,12 @@ pub(super) type Calls<'a> = &'a dyn Fn(usize, u32, &str) -> Call;
 ///
 /// Every other turn has the reverse order. Each flood has a new connection, and the server gives connections to its threads in
 /// turn. In a fixed order, a sort would always meet the same thread, and always follow the same other sort.
-pub(super) fn costs(sorts: &[(&Plane, &api::Api, Calls<'_>)]) -> Result<Vec<f64>> {
+pub(super) fn costs(plane: &Plane, sorts: &[(&api::Api, Calls<'_>)]) -> Result<Vec<f64>> {
     let turns = if sorts.len() > 1 { 6 } else { 1 };
     let mut sums = vec![(0.0, 0); sorts.len()];
     let mut order: Vec<_> = sorts.iter().zip(&mut sums).collect();
     for _ in 0..turns {
-        for ((plane, api, calls), (seconds, count)) in &mut order {
+        for ((api, calls), (seconds, count)) in &mut order {
             let before = plane.server_cpu_seconds()?;
             *count += api.flood(Duration::from_millis(500) / turns, calls)?;
             *seconds += plane.server_cpu_seconds()? - before;
@@ -190,7 +132,7 @@ fn prepare(plane: &mut Plane) -> Result<()> {
     Ok(())
 }
 
-fn round(plane: &Plane, number: u32, note: &mut dyn FnMut(&str, f64)) -> Result<[Paced; 2]> {
+fn round(plane: &Plane, number: u32, note: &mut dyn FnMut(&str, f64)) -> Result<()> {
     // Each call has another number of replicas, so that it changes its object even if it is the only one of a turn.
     let calls = &Cell::new(1);
     let deployment = |method: Method, kind: &'static str| {
@@ -203,25 +145,18 @@ fn round(plane: &Plane, number: u32, note: &mut dyn FnMut(&str, f64)) -> Result<
             )
         }
     };
-    let cost = |row, calls| {
-        let before = pace();
-        let value = costs(&[(plane, &plane.api, calls)])?[0];
-        let paces = [before, pace()];
-        anyhow::Ok(Paced { row, value, paces })
-    };
+    let cost = |calls: Calls<'_>| anyhow::Ok(costs(plane, &[(&plane.api, calls)])?[0]);
     let applied = deployment(Method::PATCH, "applied");
-    let apply = cost(CALM_APPLY, &applied)?;
-    note(APPLY, apply.value);
+    note(APPLY, cost(&applied)?);
     let (owned, unowned) = (
         deployment(Method::PUT, "owned"),
         deployment(Method::PUT, "unowned"),
     );
     // The first turn pays for what the applies have left to do. So each sort begins every other round.
     let first = usize::from(number % 2 == 1);
-    let mut sorts: [(_, _, Calls<'_>); 2] =
-        [(plane, &plane.api, &owned), (plane, &plane.api, &unowned)];
+    let mut sorts: [(_, Calls<'_>); 2] = [(&plane.api, &owned), (&plane.api, &unowned)];
     sorts.swap(0, first);
-    let both = costs(&sorts)?;
+    let both = costs(plane, &sorts)?;
     let (with, without) = (both[first], both[1 - first]);
     note(UPDATE, with);
     note(UNOWNED, without);
@@ -234,9 +169,8 @@ fn round(plane: &Plane, number: u32, note: &mut dyn FnMut(&str, f64)) -> Result<
             &ruled(client, number, version),
         ),
     };
-    let rules = cost(CALM_RULES, &update)?;
-    note(RULES, rules.value);
-    Ok([apply, rules])
+    note(RULES, cost(&update)?);
+    Ok(())
 }
 
 fn many_definitions(plane: &mut Plane, count: u32, note: &mut dyn FnMut(&str, f64)) -> Result<()> {

@@ -12,14 +12,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::args::Args;
+use crate::cli::SERVERS_HEADING;
 use crate::process::{Usage, exact_cpu_seconds};
 use crate::servers::{
-    Certificates, Conditions, Folder, Kind, Program, Server, Side, free_addresses, program, tools,
+    Certificates, Conditions, Folder, Kind, Program, Server, ServerArgs, Side, free_addresses,
+    program, tools,
 };
 
 use super::api::Api;
-use super::{HOLDFAST, KUBE_APISERVER};
+use super::{HOLDFAST, KUBE_APISERVER, SERVERS};
 
 /// Time between two looks at the processes.
 const TICK: Duration = Duration::from_millis(200);
@@ -30,62 +31,55 @@ const DEFAULT_ACCOUNT: &str = "/api/v1/namespaces/default/serviceaccounts/defaul
 const SCHEDULER_LEASE: &str =
     "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-scheduler";
 
-/// Where the programs of Kubernetes are.
-pub(super) struct Programs {
+/// Options of subcommands that compare Holdfast with kube-apiserver.
+#[derive(clap::Args)]
+#[command(next_help_heading = SERVERS_HEADING)]
+pub(super) struct SetupArgs {
+    /// The servers to measure; kube-apiserver runs with etcd
+    #[arg(long, value_delimiter = ',', default_value = "holdfast,kube-apiserver", value_parser = SERVERS)]
+    servers: Vec<String>,
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+impl SetupArgs {
+    pub(super) fn servers(&self) -> Vec<&'static str> {
+        let is_selected = |name: &&str| self.servers.iter().any(|selected| selected == name);
+        SERVERS.into_iter().filter(is_selected).collect()
+    }
+}
+
+/// The control plane components that use the API.
+struct Clients {
     controller_manager: PathBuf,
     scheduler: PathBuf,
     kwok: PathBuf,
     /// What kwok's nodes and their pods do.
     stages: PathBuf,
-    apiserver: Option<PathBuf>,
+    /// The rate limit of each controller and of the scheduler.
+    qps: u32,
 }
 
-impl Programs {
-    /// Finds them, or says which are missing.
-    pub(super) fn find(with_apiserver: bool) -> Result<Programs> {
-        let mut missing = Vec::new();
-        let mut find = |name: &'static str| {
-            let found = tools::find(name)?;
-            if found.is_none() {
-                missing.push(name);
-            }
-            anyhow::Ok(found.unwrap_or_default())
-        };
-        let programs = Programs {
-            controller_manager: find("kube-controller-manager")?,
-            scheduler: find("kube-scheduler")?,
-            kwok: find("kwok")?,
-            stages: find("kwok-stages.yaml")?,
-            apiserver: match with_apiserver {
-                true => Some(find("kube-apiserver")?),
-                false => None,
-            },
-        };
-        ensure!(
-            missing.is_empty(),
-            "missing: {}. `make kubernetes kwok` builds them",
-            missing.join(", ")
-        );
-        Ok(programs)
-    }
-
-    /// Those that can tell their version.
-    pub(super) fn binaries(&self) -> impl Iterator<Item = &PathBuf> {
-        // All of Kubernetes have the same one.
-        let kubernetes = self.apiserver.as_ref().unwrap_or(&self.scheduler);
-        [kubernetes, &self.kwok].into_iter()
+impl Clients {
+    fn find(qps: u32) -> Result<Clients> {
+        Ok(Clients {
+            controller_manager: tools::find("kube-controller-manager", "kubernetes")?,
+            scheduler: tools::find("kube-scheduler", "kubernetes")?,
+            kwok: tools::find("kwok", "kwok")?,
+            stages: tools::find("kwok-stages.yaml", "kwok")?,
+            qps,
+        })
     }
 }
 
 /// What it takes to start control planes, one after another.
 pub(super) struct Setup<'a> {
-    args: &'a Args,
+    args: &'a ServerArgs,
     /// For data and logs; each run removes it.
     folder: PathBuf,
     pub(super) certificates: Certificates,
-    programs: Programs,
-    /// Requests a second of each client that limits itself. `None` starts no clients.
-    qps: Option<u32>,
+    apiserver: Option<PathBuf>,
+    clients: Option<Clients>,
     _outer: Folder,
 }
 
@@ -103,29 +97,31 @@ pub(super) struct Plane {
 }
 
 impl<'a> Setup<'a> {
-    /// For the servers with these names.
-    pub(super) fn new(
-        args: &'a Args,
-        names: &[&str],
-        qps: Option<u32>,
-    ) -> Result<(Self, Conditions)> {
-        let programs = Programs::find(names.contains(&KUBE_APISERVER))?;
-        let mut binaries: Vec<PathBuf> = Vec::new();
+    /// Finds the programs. Without `qps`, no controllers, scheduler or nodes are started.
+    pub(super) fn new(args: &'a SetupArgs, qps: Option<u32>) -> Result<(Self, Conditions)> {
+        let (names, args) = (args.servers(), &args.server);
+        args.check(names.contains(&HOLDFAST))?;
+        let clients = qps.map(Clients::find).transpose()?;
+        let (mut binaries, mut apiserver) = (Vec::new(), None);
         if names.contains(&HOLDFAST) {
             binaries.push(Kind::Api.binary(args)?);
         }
         if names.contains(&KUBE_APISERVER) {
             binaries.push(Kind::Etcd.binary(args)?);
+            apiserver = Some(tools::find(KUBE_APISERVER, "kubernetes")?);
         }
-        binaries.extend(programs.binaries().cloned());
+        binaries.extend(apiserver.clone());
+        if let Some(clients) = &clients {
+            binaries.extend([clients.scheduler.clone(), clients.kwok.clone()]);
+        }
         let folder = Folder::of(args)?;
         let conditions = Conditions::now(&folder.path, binaries.iter());
         let setup = Setup {
             args,
             folder: folder.path.join("server"),
             certificates: Certificates::make(&folder.path)?,
-            programs,
-            qps,
+            apiserver,
+            clients,
             _outer: folder,
         };
 
@@ -155,30 +151,9 @@ impl<'a> Setup<'a> {
         &self,
         work: impl FnOnce(&mut Plane, &mut Server) -> Result<T>,
     ) -> Result<T> {
-        self.run_side(&Side::new(Kind::Api, self.args)?, &self.folder, work)
-    }
-
-    /// The same on another binary of Holdfast. It can run beside the usual one.
-    pub(super) fn run_other<T>(
-        &self,
-        binary: &str,
-        work: impl FnOnce(&mut Plane) -> Result<T>,
-    ) -> Result<T> {
-        let mut side = Side::new(Kind::Api, self.args)?;
-        side.binary = binary.into();
-        self.run_side(&side, &self.folder.with_file_name("other"), |plane, _| {
-            work(plane)
-        })
-    }
-
-    fn run_side<T>(
-        &self,
-        side: &Side,
-        folder: &Path,
-        work: impl FnOnce(&mut Plane, &mut Server) -> Result<T>,
-    ) -> Result<T> {
+        let side = Side::new(Kind::Api, self.args)?;
         let authority = format!("--api-cert-dir={}", self.certificates.folder.display());
-        side.run(folder, &[authority], |holdfast: &mut Server| {
+        side.run(&self.folder, &[authority], |holdfast: &mut Server| {
             let address = holdfast.encrypted_api()?;
             work(
                 &mut self.start(address, vec![holdfast.pid()], None)?,
@@ -190,7 +165,7 @@ impl<'a> Setup<'a> {
     /// Starts kube-apiserver with the flags of kubeadm that matter here. Only this machine reaches it, so it has no address
     /// that it could give to pods (endpoint-reconciler-type).
     fn apiserver(&self, address: SocketAddr, etcd: &str) -> Result<Program> {
-        let binary = self.programs.apiserver.as_ref();
+        let binary = self.apiserver.as_ref();
         let mut command = program::command(binary.context("no kube-apiserver")?)?;
         let [_, public, private] = self.certificates.files([
             "",
@@ -239,13 +214,12 @@ impl<'a> Setup<'a> {
             peak_kib: 0,
         };
         plane.wait("the API", |api| Ok(api.is_ready()))?;
-        let Some(qps) = self.qps else {
+        let Some(programs @ Clients { qps, .. }) = &self.clients else {
             return Ok(plane);
         };
 
         let config = self.folder.join("kubeconfig");
         fs::write(&config, self.certificates.kubeconfig(address))?;
-        let programs = &self.programs;
         let mut controller_manager = client(&programs.controller_manager, &config)?;
         let [authority, _, private] =
             self.certificates

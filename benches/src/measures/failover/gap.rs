@@ -3,6 +3,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Error, Result, anyhow};
+use rand::rngs::SmallRng;
+use rand::{Rng as _, SeedableRng as _};
 use tokio::runtime::Builder;
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval, timeout};
@@ -10,7 +12,6 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 use crate::load::unary::{PUT, check_revision};
 use crate::measures::failover::Event;
 use crate::process;
-use crate::random::Random;
 use crate::servers::{PATIENCE, Server};
 use crate::wire::{self, Channel, Endpoint, Method, Request};
 
@@ -73,7 +74,7 @@ async fn ask(targets: &[Endpoint], leader: &mut Server, event: Event) -> Result<
         clients.push(Client::new(*target).await?);
     }
     let (sender, mut ended) = mpsc::channel(1_024);
-    let mut random = Random::new(1);
+    let mut random = SmallRng::seed_from_u64(1);
     let mut ticks = interval(EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut next, mut last_error) = (0, None);
@@ -138,14 +139,14 @@ impl Client {
             request: Request::put(PREFIX, VALUE_BYTES),
             channel: None,
         };
-        client.put(&mut Random::new(0)).await?.await?;
+        client.put(&mut SmallRng::seed_from_u64(0)).await?.await?;
         Ok(client)
     }
 
     /// Begins a put.
     async fn put(
         &mut self,
-        random: &mut Random,
+        random: &mut SmallRng,
     ) -> Result<impl Future<Output = Result<()>> + use<>> {
         let channel = match &self.channel {
             Some(channel) => channel,
@@ -157,7 +158,7 @@ impl Client {
         };
         let mut channel = channel.clone();
         let method = self.method.clone();
-        let request = self.request.fill(random.below(KEYS), 0, random);
+        let request = self.request.fill(random.random_range(0..KEYS), 0, random);
         Ok(async move { check_revision(&channel.call(&method, request).await?) })
     }
 

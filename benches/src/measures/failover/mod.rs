@@ -5,33 +5,36 @@ mod gap;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
+use clap::builder::PossibleValue;
 use rustix::process::Signal;
 use serde::Serialize;
 use serde_json::json;
 
-use crate::args::{Args, Command};
+use crate::cli::{self, Invocation, reject_if};
 use crate::process::Usage;
-use crate::report::{self, Found, Goal, Layout, Limit, Report, Table};
-use crate::servers::{self, Cluster, Kind, Sides};
+use crate::report::{Found, Layout, OutputArgs, Report, Table};
+use crate::servers::{Cluster, Kind, Sides, SidesArgs};
 
-/// `holdfast-bench failover`.
-pub(crate) const COMMAND: Command = Command {
-    name: "failover",
-    about: "how long a cluster of three takes no writes when its leader goes",
-    help: &[
-        "\
-what a cluster of three does when its leader goes, holdfast beside etcd; prints a table
-  --tries N           of each event (10)
-  --events A,B,..     SIGKILL     the leader ends: time to the next acknowledged put through another member
-                      SIGSTOP     the same when it stands still
-                      SIGTERM     the longest time without an acknowledged put while it hands over and ends
-                      idle        CPU of each member without clients over 20 s",
-        servers::HELP,
-        report::HELP,
-    ],
-    run: main,
-};
+/// Options of `failover`.
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// How often each signal is sent (default: 10)
+    #[arg(long, value_name = "N", value_parser = cli::at_least::<usize>(1))]
+    tries: Option<usize>,
+    /// What happens to the leader
+    #[arg(long, value_delimiter = ',', default_value = "SIGKILL,SIGSTOP,SIGTERM,idle", value_parser = [
+        PossibleValue::new(Event::Kill.name()).help("It crashes"),
+        PossibleValue::new(Event::Stop.name()).help("It hangs, and its connections stay open"),
+        PossibleValue::new(Event::Terminate.name()).help("It transfers leadership and shuts down"),
+        PossibleValue::new(IDLE).help("Nothing: measures the CPU usage of an idle cluster for 20 s"),
+    ])]
+    events: Vec<String>,
+    #[command(flatten)]
+    sides: SidesArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
 
 /// The name for a run without any event.
 const IDLE: &str = "idle";
@@ -42,13 +45,6 @@ const IDLE_PAUSE: Duration = Duration::from_secs(5);
 /// Time between the last member's return and the next event: leaders seldom fail twice in a row.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// The most for the median time without an acknowledged put, and for the CPU of any member of an idle cluster.
-const GOALS: &[Goal] = &[
-    ("SIGKILL, ms", "", Limit::AtMost(1_000.0)),
-    ("SIGSTOP, ms", "", Limit::AtMost(1_000.0)),
-    ("SIGTERM, ms", "", Limit::AtMost(150.0)),
-    (BUSIEST, "", Limit::AtMost(1.0)),
-];
 const BUSIEST: &str = "idle, busiest member, % of a core";
 
 /// What happens to the leader.
@@ -102,20 +98,21 @@ struct Idle {
     percent: Vec<f64>,
 }
 
-fn main(args: &Args) -> Result<()> {
-    let tries: usize = args.value("tries")?.unwrap_or(10);
-    ensure!(tries > 0, "at least one try is needed");
-    let [kill, stop, terminate] = Event::ALL.map(Event::name);
-    let events = args.choice("events", &[kill, stop, terminate, IDLE])?;
+pub(crate) fn main(args: &Args, invocation: &Invocation) -> Result<()> {
+    reject_if(
+        args.tries.is_some() && args.events == [IDLE],
+        "--tries does not apply to idle",
+    )?;
+    let tries = args.tries.unwrap_or(10);
     let Sides {
         servers,
         folder,
         conditions,
-    } = Sides::of(args, &Kind::BOTH)?;
+    } = Sides::of(&args.sides, &Kind::BOTH, false)?;
 
     let (mut all, mut idle) = (Vec::new(), Vec::new());
     // Both servers meet an event before the next one comes: a machine that slows down then slows down both.
-    for name in events {
+    for name in &args.events {
         for side in &servers {
             let kind = side.kind;
             let path = folder.path.join("cluster");
@@ -135,7 +132,11 @@ fn main(args: &Args) -> Result<()> {
          least and the most in brackets. For `{IDLE}`, it is the CPU of the busiest member without clients."
     ));
     report.show(table(&all, &idle));
-    report.publish(args, &json!({ "tries": all, "idle": idle }))
+    report.publish(
+        &args.output,
+        invocation,
+        &json!({ "tries": all, "idle": idle }),
+    )
 }
 
 fn table(tries: &[Try], idle: &[Idle]) -> Table {
@@ -147,7 +148,7 @@ fn table(tries: &[Try], idle: &[Idle]) -> Table {
         Found::one(BUSIEST, idle.server, most)
     });
     let found: Vec<_> = gaps.chain(busiest).collect();
-    Layout::of_figures("event", &Kind::NAMES, GOALS).table(&found)
+    Layout::of_figures("event", &Kind::NAMES).table(&found)
 }
 
 fn fail_over(
@@ -229,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn goals_use_the_median_gap_and_the_busiest_idle_member() {
+    fn the_table_shows_the_median_gap_and_the_busiest_idle_member() {
         let tries = [
             one(Kind::Holdfast, Event::Kill, 1, 900.0),
             one(Kind::Holdfast, Event::Kill, 2, 1_300.0),
@@ -246,9 +247,9 @@ mod tests {
         assert_eq!(
             rows,
             [
-                "| SIGKILL, ms | 1,000 (900-1,300) | 1,500 | 0.67x | <= 1,000 ms | yes |",
-                "| SIGTERM, ms | 151 | - | - | <= 150 ms | NO |",
-                "| idle, busiest member, % of a core | 1.10 | - | - | <= 1.00 % of a core | NO |",
+                "| SIGKILL, ms | 1,000 (900-1,300) | 1,500 | 0.67x |",
+                "| SIGTERM, ms | 151 | - | - |",
+                "| idle, busiest member, % of a core | 1.10 | - | - |",
             ]
         );
     }

@@ -7,17 +7,18 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 use proto::etcd::etcdserverpb::{LeaseGrantRequest, LeaseTimeToLiveRequest, PutRequest};
+use rand::Rng as _;
+use rand::rngs::SmallRng;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::parts::{fill, has_revision, puts};
 use super::{Settings, ensure_keys};
-use crate::histogram::{Histogram, Latency};
+use crate::latency::{Histogram, Latency};
 use crate::load::drive::{self, Link, Place, Schedule, Signals};
 use crate::load::flow::{self, Flow, Make};
 use crate::load::unary::{self, PUT};
 use crate::load::{Plan, Work, keep_alive};
-use crate::random::Random;
 use crate::servers::Server;
 use crate::wire::{Answer, Channel, Control, Method, framed};
 
@@ -59,9 +60,9 @@ pub(super) fn leases(settings: &Settings, server: &mut Server) -> Result<Value> 
         path: TIME_TO_LIVE,
     };
     let looks = || -> Make {
-        Box::new(move |_, random: &mut Random| {
+        Box::new(move |_, random: &mut SmallRng| {
             framed(&LeaseTimeToLiveRequest {
-                id: random.below(count).cast_signed() + 1,
+                id: random.random_range(0..count).cast_signed() + 1,
                 keys: false,
             })
         })

@@ -8,46 +8,67 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use clap::ValueEnum;
 use serde_json::{Map, Value};
 
-use crate::args::{Args, Command};
-use crate::servers::{Folder, Kind, Server, Side};
+use crate::cli::{self, reject_if};
+use crate::report;
+use crate::servers::{Folder, Kind, Server, ServerArgs, Side};
 
-/// `holdfast-bench scale`.
-pub(crate) const COMMAND: Command = Command {
-    name: "scale",
-    about: "size and time: millions of keys, 10 GiB, hours of writes",
-    help: &["\
-size and time, on a fresh server for each part; prints JSON, and draws how long runs develop
-  --parts A,B,..      count       counting 1,000,000 keys
-                      hash        HashKV of 500,000 keys, alone and beside writes
-                      stream      RangeStream of 1,000,000 keys of 1 KiB, and the memory it takes
-                      compaction  what compacting 500,000 superseded revisions costs the writers
-                      leases      1,000,000 leases: memory, restart, and 50,000 that are over together
-                      churn       a prefix made and deleted for ten minutes: list latency, sizes
-                      big         10 GiB of 4 KiB values: load, gets, lists, restarts, memory
-                      steady      an hour of puts: latency and sizes over time
-  --server NAME       holdfast or etcd (holdfast)
-  --budget SIZE       the memory budget of holdfast (512MiB)
-  --keys N  --minutes M  --rate N   override the figures of a part
-  --plots DIR         where the pictures go (target)
-  --holdfast PATH     binary to measure (target/dist/holdfast)
-  --folder DIR        where data folders go; decides which disk is measured (target/bench)
-  --json FILE         what was found"],
-    run: main,
-};
+/// Options of `scale`.
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// The parts to run, each on a new server; the default takes two hours
+    #[arg(
+        long,
+        value_delimiter = ',',
+        default_value = "count,hash,stream,compaction,churn,steady"
+    )]
+    parts: Vec<Part>,
+    /// The server to measure
+    #[arg(long, default_value = "holdfast")]
+    server: Kind,
+    /// Holdfast's --memory-budget (default: 512MiB; for big: 1GiB)
+    #[arg(long, value_name = "SIZE")]
+    budget: Option<String>,
+    /// Override the number of keys or leases
+    #[arg(long, value_name = "N", value_parser = cli::at_least::<u64>(1))]
+    keys: Option<u64>,
+    /// Override the duration of churn and steady
+    #[arg(long, value_parser = cli::positive)]
+    minutes: Option<f64>,
+    /// Override the puts per second of hash, leases and steady
+    #[arg(long, value_name = "N", value_parser = cli::positive)]
+    rate: Option<f64>,
+    /// Where churn and steady write their plots (default: target)
+    #[arg(long, value_name = "DIR")]
+    plots: Option<PathBuf>,
+    /// Write all results as JSON
+    #[arg(long, value_name = "FILE", value_parser = report::output_file)]
+    json: Option<String>,
+    #[command(flatten)]
+    local: ServerArgs,
+}
 
-/// Every part, in the order in which they run.
-const PARTS: [&str; 8] = [
-    "count",
-    "hash",
-    "stream",
-    "compaction",
-    "leases",
-    "churn",
-    "big",
-    "steady",
-];
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Part {
+    /// Count 1,000,000 keys
+    Count,
+    /// HashKV of 500,000 keys, with and without concurrent writes
+    Hash,
+    /// RangeStream of 1,000,000 keys of 1 KiB, and its memory usage
+    Stream,
+    /// The effect of a compaction on writers
+    Compaction,
+    /// 1,000,000 leases: memory, restart, and 50,000 that expire together
+    Leases,
+    /// Create and delete a prefix for ten minutes: list latency and database size
+    Churn,
+    /// 10 GiB of 4 KiB values: load, gets, lists, restarts and memory
+    Big,
+    /// An hour of puts: latency and database size over time
+    Steady,
+}
 
 /// The settings of all parts.
 struct Settings {
@@ -65,47 +86,64 @@ impl Settings {
     }
 }
 
-fn main(args: &Args) -> Result<()> {
-    let kind = match args.text("server") {
-        None | Some("holdfast") => Kind::Holdfast,
-        Some("etcd") => Kind::Etcd,
-        Some(other) => anyhow::bail!("--server: `{other}` is none of holdfast, etcd"),
-    };
-    let settings = Settings {
-        kind,
-        plots: args.text("plots").unwrap_or("target").into(),
-        keys: args.value("keys")?,
-        minutes: args.value("minutes")?,
-        rate: args.value("rate")?,
-        budget: args.text("budget").unwrap_or("512MiB").to_owned(),
-    };
-    let (side, parent) = (Side::new(kind, args)?, Folder::of(args)?);
+pub(crate) fn main(args: &Args) -> Result<()> {
+    let kind = args.server;
+    let runs_any = |parts: &[Part]| parts.iter().any(|part| args.parts.contains(part));
+    args.local.check(kind == Kind::Holdfast)?;
+    reject_if(
+        args.budget.is_some() && kind != Kind::Holdfast,
+        "--budget only applies to holdfast",
+    )?;
+    reject_if(
+        (args.minutes.is_some() || args.plots.is_some()) && !runs_any(&[Part::Churn, Part::Steady]),
+        "--minutes and --plots only apply to churn and steady",
+    )?;
+    reject_if(
+        args.rate.is_some() && !runs_any(&[Part::Hash, Part::Leases, Part::Steady]),
+        "--rate only applies to hash, leases and steady",
+    )?;
+    let (side, parent) = (Side::new(kind, &args.local)?, Folder::of(&args.local)?);
     let folder = parent.path.join("server");
-    let mut arguments = Vec::new();
-    if kind == Kind::Holdfast {
-        // It may not stop for its quota.
-        arguments.push("--quota-backend-bytes=-1".to_owned());
-        arguments.push(format!("--memory-budget={}", settings.budget));
-    }
-    fs::create_dir_all(&settings.plots)?;
+    let plots = args.plots.clone().unwrap_or_else(|| "target".into());
+    fs::create_dir_all(&plots)?;
     let mut report = Map::new();
-    for part in args.choice("parts", &PARTS)? {
+    for &selected in &args.parts {
+        let part = format!("{selected:?}").to_lowercase();
+        let default_budget = if selected == Part::Big {
+            "1GiB"
+        } else {
+            "512MiB"
+        };
+        let settings = Settings {
+            kind,
+            plots: plots.clone(),
+            keys: args.keys,
+            minutes: args.minutes,
+            rate: args.rate,
+            budget: args.budget.as_deref().unwrap_or(default_budget).to_owned(),
+        };
+        let mut arguments = Vec::new();
+        if kind == Kind::Holdfast {
+            // The quota must not stop the run.
+            arguments.push("--quota-backend-bytes=-1".to_owned());
+            arguments.push(format!("--memory-budget={}", settings.budget));
+        }
         eprintln!("holdfast-bench: {part} on {}", kind.name());
-        let outcome = side.run(&folder, &arguments, |server: &mut Server| match part {
-            "count" => parts::count(&settings, server),
-            "hash" => parts::hash(&settings, server),
-            "stream" => parts::stream(&settings, server),
-            "compaction" => parts::compaction(&settings, server),
-            "leases" => leases::leases(&settings, server),
-            "churn" => parts::churn(&settings, server, &folder),
-            "big" => parts::big(&settings, server, &folder),
-            _ => parts::steady(&settings, server, &folder),
+        let outcome = side.run(&folder, &arguments, |server: &mut Server| match selected {
+            Part::Count => parts::count(&settings, server),
+            Part::Hash => parts::hash(&settings, server),
+            Part::Stream => parts::stream(&settings, server),
+            Part::Compaction => parts::compaction(&settings, server),
+            Part::Leases => leases::leases(&settings, server),
+            Part::Churn => parts::churn(&settings, server, &folder),
+            Part::Big => parts::big(&settings, server, &folder),
+            Part::Steady => parts::steady(&settings, server, &folder),
         });
         let outcome = outcome.with_context(|| format!("part {part}"))?;
         println!("{part}: {}", serde_json::to_string_pretty(&outcome)?);
-        report.insert(part.to_owned(), outcome);
+        report.insert(part, outcome);
     }
-    if let Some(file) = args.text("json") {
+    if let Some(file) = &args.json {
         fs::write(file, serde_json::to_string_pretty(&Value::Object(report))?)?;
     }
     Ok(())

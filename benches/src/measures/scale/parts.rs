@@ -5,16 +5,17 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use rand::Rng as _;
+use rand::rngs::SmallRng;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::{Settings, ensure_keys, folder_bytes};
-use crate::histogram::Histogram;
+use crate::latency::Histogram;
 use crate::load::flow::{self, Flow, Flowed, Make};
 use crate::load::unary::{self, PUT, RANGE};
 use crate::load::{Plan, Work};
 use crate::process::Usage;
-use crate::random::Random;
 use crate::report::plot::{self, Axis, Curve};
 use crate::servers::Server;
 use crate::wire::{Answer, Control, Request};
@@ -49,8 +50,8 @@ pub(super) fn puts(keys: u64, value_size: usize) -> impl Fn() -> Make + Sync {
     let request = Request::put(&Work::Fill.prefix(), value_size);
     move || {
         let mut request = request.clone();
-        Box::new(move |_: u64, random: &mut Random| {
-            let key = random.below(keys);
+        Box::new(move |_: u64, random: &mut SmallRng| {
+            let key = random.random_range(0..keys);
             request.fill(key, 0, random)
         })
     }
@@ -241,7 +242,7 @@ fn sizes(looks: &[Look]) -> Vec<Curve<'static>> {
 }
 
 fn latencies(flowed: &Flowed) -> Vec<Curve<'static>> {
-    let curve = |name, figure: fn(&crate::histogram::Latency) -> f64| Curve {
+    let curve = |name, figure: fn(&crate::latency::Latency) -> f64| Curve {
         name,
         points: flowed
             .stretches
@@ -257,7 +258,7 @@ fn latencies(flowed: &Flowed) -> Vec<Curve<'static>> {
 }
 
 /// Least, median and most of a figure over the stretches, leaving out the first tenth.
-fn spread(flowed: &Flowed, figure: fn(&crate::histogram::Latency) -> f64) -> Value {
+fn spread(flowed: &Flowed, figure: fn(&crate::latency::Latency) -> f64) -> Value {
     let skip = flowed.stretches.len() / 10;
     let mut figures: Vec<f64> = flowed.stretches[skip..]
         .iter()
@@ -276,7 +277,7 @@ fn spread(flowed: &Flowed, figure: fn(&crate::histogram::Latency) -> f64) -> Val
 }
 
 /// Mean of a latency over the first and the last third of the run: equal values mean that it does not grow.
-fn thirds(flowed: &Flowed, figure: fn(&crate::histogram::Latency) -> f64) -> Value {
+fn thirds(flowed: &Flowed, figure: fn(&crate::latency::Latency) -> f64) -> Value {
     let third = (flowed.stretches.len() / 3).max(1);
     let mean = |part: &[flow::Stretch]| {
         let sum: f64 = part.iter().map(|stretch| figure(&stretch.latency)).sum();

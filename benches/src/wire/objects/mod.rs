@@ -7,8 +7,9 @@ use std::fmt::Write as _;
 use anyhow::{Context, Result};
 use bytes::{Bytes, BytesMut};
 use http::{Method, Request, Uri};
+use rand::Rng as _;
+use rand::rngs::SmallRng;
 
-use crate::random::Random;
 use crate::wire::ask::Body;
 use crate::wire::{Endpoint, KEY_DIGITS};
 
@@ -79,7 +80,7 @@ impl Objects {
         &mut self,
         number: u64,
         revision: i64,
-        random: &mut Random,
+        random: &mut SmallRng,
     ) -> Result<(Request<()>, Bytes)> {
         const DATA: &str = "},\"data\":{\"value\":\"";
         const END: &str = "\"}}";
@@ -143,10 +144,10 @@ impl Objects {
 }
 
 /// Random hexadecimal digits: text that needs no escapes, and has no letter that a scan looks for.
-fn write_digits(buffer: &mut BytesMut, length: usize, random: &mut Random) {
+fn write_digits(buffer: &mut BytesMut, length: usize, random: &mut SmallRng) {
     let end = buffer.len() + length;
     while buffer.len() < end {
-        let mut left = random.next();
+        let mut left = random.random::<u64>();
         let step = (end - buffer.len()).min(16);
         let digits: [u8; 16] = std::array::from_fn(|_| {
             let digit = b"0123456789abcdef"[(left % 16) as usize];
@@ -161,10 +162,11 @@ fn write_digits(buffer: &mut BytesMut, length: usize, random: &mut Random) {
 mod tests {
     use std::net::SocketAddr;
 
+    use rand::SeedableRng as _;
+    use rand::rngs::SmallRng;
     use serde_json::{Value, json};
 
     use super::{Objects, scan};
-    use crate::random::Random;
 
     fn objects(size: usize) -> Objects {
         let address = SocketAddr::from(([127, 0, 0, 1], 6443));
@@ -173,7 +175,7 @@ mod tests {
 
     #[test]
     fn created_objects_have_the_planned_size_and_random_content() {
-        let (mut objects, mut random) = (objects(1024), Random::new(1));
+        let (mut objects, mut random) = (objects(1024), SmallRng::seed_from_u64(1));
         let (head, body) = objects.put(42, 0, &mut random).unwrap();
         assert_eq!(head.method(), "POST");
         assert_eq!(head.uri().path(), "/api/v1/namespaces/default/configmaps");
@@ -188,14 +190,18 @@ mod tests {
 
     #[test]
     fn an_update_says_which_revision_it_replaces() {
-        let (head, body) = objects(1024).put(7, 123, &mut Random::new(1)).unwrap();
+        let (head, body) = objects(1024)
+            .put(7, 123, &mut SmallRng::seed_from_u64(1))
+            .unwrap();
         assert_eq!(head.method(), "PUT");
         let path = "/api/v1/namespaces/default/configmaps/item-0000000007";
         assert_eq!(head.uri().path(), path);
         let object: Value = serde_json::from_slice(&body).unwrap();
         assert_eq!(object["metadata"]["resourceVersion"], "123");
         assert_eq!(object["data"]["value"].as_str().map(str::len), {
-            let (_, body) = objects(1024).put(7, 0, &mut Random::new(1)).unwrap();
+            let (_, body) = objects(1024)
+                .put(7, 0, &mut SmallRng::seed_from_u64(1))
+                .unwrap();
             let object: Value = serde_json::from_slice(&body).unwrap();
             object["data"]["value"].as_str().map(str::len)
         });
@@ -216,6 +222,10 @@ mod tests {
 
     #[test]
     fn objects_have_a_minimum_size() {
-        assert!(objects(50).put(1, 0, &mut Random::new(1)).is_err());
+        assert!(
+            objects(50)
+                .put(1, 0, &mut SmallRng::seed_from_u64(1))
+                .is_err()
+        );
     }
 }

@@ -334,7 +334,7 @@ fn the_total_length_of_reported_faults_is_limited() {
 }
 
 #[test]
-fn many_nulls_take_no_longer_than_a_moment() {
+fn many_repeated_null_fields_are_dropped() {
     let nulls = |name: &str| format!(r#""{name}":null,"#).repeat(100_000);
     let body = format!(r#"{{{}{}"spec":{{}}}}"#, nulls("status"), nulls("metadata"));
     let decoded = decode_as(Media::Json, "Pod", &body).unwrap();

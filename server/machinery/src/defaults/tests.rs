@@ -553,7 +553,7 @@ fn a_changed_service_address_also_changes_the_address_list() {
 }
 
 #[test]
-fn many_init_containers_are_added_up_in_a_moment() {
+fn the_requests_of_many_init_containers_are_summed() {
     let sidecar = |number: u32| {
         let asked = json!({ "cpu": "1", (format!("example.com/{number}")): "1" });
         json!({ "restartPolicy": "Always", "resources": { "requests": asked } })

@@ -76,7 +76,7 @@ fn texts_that_differ_in_any_one_byte_are_not_equal() {
 
 /// In a list, this would move 2 TB.
 #[test]
-fn many_names_in_the_worst_order_are_quick() {
+fn many_names_in_reverse_order_are_sorted() {
     let names = (0..300_000).rev().map(|number| format!("{number:06}"));
     let map: Map = names.map(|name| (name, Value::Null)).collect();
     assert!(map.len() == 300_000 && map.keys().is_sorted());

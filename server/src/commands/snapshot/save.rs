@@ -167,12 +167,12 @@ fn refused(endpoint: &str, headers: &HeaderMap) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fuzz::fuzz;
+    use testkit::fuzz::fuzz_unlimited;
 
     #[test]
     fn only_complete_messages_are_read_from_any_input() {
         // The first byte says how long a piece is.
-        fuzz("unary", 50_000, |input| {
+        fuzz_unlimited("unary", 50_000, |input| {
             let Some((&size, rest)) = input.split_first() else {
                 return 0;
             };

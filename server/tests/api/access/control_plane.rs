@@ -11,11 +11,12 @@ use tempfile::TempDir;
 
 use super::{RBAC, binding, events_until, name_in, send, whoami};
 use crate::compared::upstream::Program;
-use crate::node::certificates::Authority;
-use crate::node::free_port;
 use crate::relay;
 use crate::shared::{Api, NAMESPACES, deployment};
 use crate::wire::{MERGE, delete, get, patch, post};
+use testkit::certificates::Authority;
+use testkit::eventually;
+use testkit::free_port;
 
 const JOINING: &str = "abcdef.0123456789abcdef";
 const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
@@ -132,7 +133,7 @@ fn play_kubelet(port: &str) {
 }
 
 #[test]
-#[ignore = "needs kube-controller-manager and kube-scheduler, and two minutes: make explore"]
+#[ignore = "make test-long PARTS=control-plane"]
 fn the_controllers_of_kubernetes_work_with_accounts_of_their_own() {
     let folder = TempDir::new().unwrap();
     let path = folder.path();
@@ -178,19 +179,14 @@ fn the_controllers_of_kubernetes_work_with_accounts_of_their_own() {
     )
     .ok(201);
     let wait = |path: &str, is_done: &dyn Fn(&Value) -> bool| {
-        let until = std::time::Instant::now() + std::time::Duration::from_secs(120);
-        while let object = api.send(&get(path)).json()
-            && !is_done(&object)
-        {
-            assert!(
-                std::time::Instant::now() < until,
-                "{path}: {object}\n{}\n{}",
-                manager.log(),
-                scheduler.log()
-            );
+        eventually(path, || {
+            let object = api.send(&get(path)).json();
+            if is_done(&object) {
+                return Ok(());
+            }
             play_kubelet(&kubelet);
-            std::thread::sleep(std::time::Duration::from_millis(200));
-        }
+            Err(format!("{object}\n{}\n{}", manager.log(), scheduler.log()))
+        });
     };
 
     api.namespace("team");

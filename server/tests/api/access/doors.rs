@@ -6,9 +6,9 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use super::{RBAC, binding};
-use crate::node::{Node, etcdctl, http};
 use crate::shared::{Api, PODS, pod};
 use crate::wire::{get, post};
+use testkit::{Node, etcdctl, http};
 
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 

@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 
 use crate::shared::Api;
 use crate::wire::{Answer, Connection, Request, post};
+use testkit::eventually;
 
 pub(crate) const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 const ACCOUNTS: &str = "/api/v1/namespaces/default/serviceaccounts";
@@ -145,7 +146,7 @@ impl Signer {
 /// The events of an audit log, once one is there that a test waits for.
 fn events_until(path: &Path, is_last: impl Fn(&Value) -> bool) -> Vec<Value> {
     let mut events = Vec::new();
-    crate::cluster::until("an event in the audit log", || {
+    eventually("an event in the audit log", || {
         let text = std::fs::read_to_string(path).unwrap_or_default();
         let lines = text
             .split_inclusive('\n')

@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{Signer, flag, now, whoami};
-use crate::cluster::until;
 use crate::hook::Hook;
 use crate::shared::{Api, PODS};
 use crate::wire::get;
+use testkit::eventually;
 
 /// An issuer, and the key that it publishes.
 fn issuer() -> (Hook, Arc<Mutex<Signer>>) {
@@ -66,7 +66,7 @@ fn the_token_of_another_issuer_names_the_user_that_the_rules_make_of_it() {
         None
     );
     *signer.lock().unwrap() = Signer::new();
-    until("the new key of the issuer", || {
+    eventually("the new key of the issuer", || {
         api.name_of(&token("more", json!(2))).is_some()
     });
 }

@@ -3,14 +3,14 @@
 use serde_json::json;
 
 use super::{ACCOUNTS, RBAC, binding, send};
-use crate::cluster::Cluster;
-use crate::node::Signal;
 use crate::shared::{Api, CONFIG_MAPS, NAMESPACES, config_map};
 use crate::wire::{Connection, MERGE, Watch, delete, get, patch, post};
+use testkit::Signal;
+use testkit::eventually;
 
 #[test]
 fn a_member_that_lags_behind_neither_uses_a_right_that_is_gone_nor_refuses_a_new_one() {
-    let cluster = Cluster::start();
+    let cluster = crate::cluster::start();
     let leader = cluster.leader();
     let (there, here) = (&cluster.apis[leader], (leader + 1) % 3);
     let bindings = format!("{RBAC}/namespaces/default/rolebindings");
@@ -101,7 +101,7 @@ fn the_rights_of_a_deleted_namespace_do_not_come_back_with_its_name() {
     let mut ask = || connection.call(&get(&maps).by(&token)).unwrap().status;
     assert_eq!(ask(), 200);
     api.send(&delete(format!("{NAMESPACES}/team"))).ok(200);
-    crate::cluster::until("the end of the right", || match ask() {
+    eventually("the end of the right", || match ask() {
         200 => false,
         code => code == 403 || panic!("{code}"),
     });
@@ -119,7 +119,7 @@ fn a_role_that_is_made_of_others_follows_them() {
         &binding("robot", "admin"),
     );
     let is = |code| {
-        crate::cluster::until("the role admin", || {
+        eventually("the role admin", || {
             api.send(&get("/api/v1/nodes").by(&token)).status == code
         })
     };

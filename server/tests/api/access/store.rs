@@ -8,11 +8,12 @@ use tempfile::TempDir;
 
 use super::doors::ctl;
 use super::{RBAC, binding};
-use crate::cluster::{Cluster, until};
-use crate::node::certificates::Authority;
-use crate::node::{Node, http};
+use crate::cluster::Requests as _;
 use crate::shared::{Api, CONFIG_MAPS, config_map, etcdctl_flags};
 use crate::wire::{Connection, get};
+use testkit::certificates::Authority;
+use testkit::eventually;
+use testkit::{Node, http};
 
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 const READ_SECRET: &str = "get /registry/secrets/default/s";
@@ -82,14 +83,17 @@ fn keys_of_a_kube_apiserver_do_not_turn_the_guard_on() {
 
 #[test]
 fn a_member_without_the_api_guards_the_objects_of_the_others() {
-    let mut cluster = Cluster::start();
+    let mut cluster = crate::cluster::start();
     cluster
         .send_to_leader(
             0,
             &crate::wire::post(SECRETS, &json!({ "metadata": { "name": "s" } })),
         )
         .ok(201);
-    let endpoint = cluster.restart_without_api(2);
+    cluster.kill(2);
+    cluster.apis.truncate(2);
+    cluster.restart(2);
+    let endpoint = cluster.node(2).endpoint.clone();
     let output = ctl(&anonymous(&endpoint), READ_SECRET);
     assert!(output.contains("permission denied"), "{output}");
 }
@@ -102,7 +106,7 @@ fn only_an_administrator_gets_at_the_signing_key() {
     for name in ["backup", "root"] {
         authority.issue(name, &[]);
     }
-    let (etcd, api) = (crate::node::free_port(), crate::node::free_port());
+    let (etcd, api) = (testkit::free_port(), testkit::free_port());
     let url = format!("https://127.0.0.1:{etcd}");
     let mut command = Command::new(testkit::holdfast());
     command.current_dir(folder.path()).args([
@@ -122,7 +126,7 @@ fn only_an_administrator_gets_at_the_signing_key() {
             .collect()
     };
     let read = "get /registry/holdfast/signing-key";
-    until("made", || {
+    eventually("made", || {
         ctl(&client("root"), read).contains("PRIVATE KEY")
     });
     let save = format!("snapshot save {}/db", folder.path().display());
@@ -196,7 +200,7 @@ fn the_history_page_does_not_bypass_the_roles_of_etcd() {
 
 #[test]
 fn a_member_without_a_leader_serves_no_secrets() {
-    let mut cluster = Cluster::start();
+    let mut cluster = crate::cluster::start();
     let secret = json!({ "metadata": { "name": "s" } });
     let created = cluster
         .send_to_leader(0, &crate::wire::post(SECRETS, &secret))
@@ -211,7 +215,7 @@ fn a_member_without_a_leader_serves_no_secrets() {
             .status
     };
     assert_eq!(status(format!("{CONFIG_MAPS}?resourceVersion=0")), 200);
-    until("without a leader", || status(format!("{SECRETS}/s")) != 200);
+    eventually("without a leader", || status(format!("{SECRETS}/s")) != 200);
     for query in [
         "/s?resourceVersion=0".to_owned(),
         "?resourceVersion=0".to_owned(),

@@ -7,10 +7,11 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{ACCOUNTS, Signer, claims_of, events_until, flag, name_in, now, part, send, whoami};
-use crate::node::certificates::Authority;
 use crate::relay;
 use crate::shared::{Api, PODS, pod};
 use crate::wire::{MERGE, delete, get, patch};
+use testkit::certificates::Authority;
+use testkit::eventually;
 
 const ROBOT: Option<&str> = Some("system:serviceaccount:default:robot");
 
@@ -175,7 +176,7 @@ fn tokens_outlive_a_restart_and_a_change_of_the_key_until_the_old_key_is_withdra
     );
 
     // The old key may be stolen, so it does not come back when somebody forgets the flags.
-    crate::cluster::until("the end of the old key", || {
+    eventually("the end of the old key", || {
         api.stored("/registry/holdfast/signing-key").is_empty()
     });
     assert_eq!(api.restart_with(&[]).name_of(&old), None);

@@ -17,6 +17,7 @@ use crate::access::RBAC;
 use crate::relay;
 use crate::shared::Api;
 use crate::wire::{self, Connection, Request, Watch};
+use testkit::eventually;
 
 /// Each token is the name that the steps use.
 const TOKENS: &str = r#"nobody,system:serviceaccount:default:nobody,1,"system:serviceaccounts,system:serviceaccounts:default"
@@ -312,7 +313,7 @@ fn users_have_the_same_rights_as_in_kube_apiserver() {
             .call(&wire::get(path))
             .unwrap()
     };
-    crate::cluster::until("the role admin", || {
+    eventually("the role admin", || {
         get(&format!("{RBAC}/clusterroles/admin"))
             .text()
             .contains("pods/log")

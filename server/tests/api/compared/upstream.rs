@@ -2,15 +2,16 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
-use std::time::{Duration, Instant};
 
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::node::certificates::Authority;
-use crate::node::{free_port, real};
 use crate::relay;
 use crate::wire::{Connection, get, post};
+use testkit::certificates::Authority;
+use testkit::check;
+use testkit::eventually;
+use testkit::{free_port, real};
 
 /// It is killed when it is dropped.
 pub(crate) struct Upstream {
@@ -31,7 +32,7 @@ pub(crate) struct Program {
 impl Program {
     pub(crate) fn start(name: &str, flags: &str, folder: &Path) -> Self {
         let log = folder.join(format!("{name}.log"));
-        let mut command = Command::new(real::tool(name));
+        let mut command = Command::new(testkit::tool(name));
         command
             .args(flags.split_whitespace())
             .current_dir(folder)
@@ -91,15 +92,15 @@ impl Upstream {
             "/api/v1/namespaces/default/serviceaccounts",
             &json!({ "metadata": { "name": "default" } }),
         );
-        let deadline = Instant::now() + Duration::from_secs(120);
         for request in [get("/readyz"), account] {
-            while !Connection::open(&upstream.endpoint)
-                .and_then(|mut one| one.call(&request))
-                .is_ok_and(|answer| answer.status < 300)
-            {
-                assert!(Instant::now() < deadline, "{}", upstream.program.log());
-                std::thread::sleep(Duration::from_millis(200));
-            }
+            eventually("kube-apiserver", || {
+                let response =
+                    Connection::open(&upstream.endpoint).and_then(|mut one| one.call(&request));
+                check(
+                    response.is_ok_and(|response| response.status < 300),
+                    upstream.program.log(),
+                )
+            });
         }
         upstream
     }

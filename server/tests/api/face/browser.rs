@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use testkit::eventually;
 
 /// How long a test waits for something that must happen.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -86,12 +87,13 @@ impl Browser {
         if !self.session.is_empty() {
             request["sessionId"] = self.session.as_str().into();
         }
-        write!(self.requests, "{request}\0").expect("chromium runs: make browser installs it");
+        write!(self.requests, "{request}\0")
+            .expect("chromium runs: `.ci/tools.sh browser` installs it");
         let deadline = Instant::now() + PATIENCE;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let message = self.messages.recv_timeout(left);
-            let message = message.expect("chromium answers: make browser installs it");
+            let message = message.expect("chromium answers: `.ci/tools.sh browser` installs it");
             self.listen(&message);
             if message["id"] == self.last_id {
                 assert_eq!(message["error"], Value::Null, "{method}");
@@ -132,22 +134,17 @@ impl Browser {
 
     /// Waits until an expression is true on the page, even if another page comes meanwhile.
     pub(crate) fn wait_for(&mut self, expression: &str) {
-        let deadline = Instant::now() + PATIENCE;
         // A page that is still loading may lack what the expression reads.
-        let look = format!(
-            "(() => {{ try {{ return Boolean({expression}); }} catch {{ return false; }} }})() \
-             || new Promise((done) => setTimeout(done, 50))"
+        let guarded = format!(
+            "(() => {{ try {{ return Boolean({expression}); }} catch {{ return false; }} }})()"
         );
-        while self.evaluate(&look) != true {
-            if Instant::now() > deadline {
-                let text = self.evaluate("document.body.innerText");
-                panic!(
-                    "not so in time: {expression}\ncomplaints: {:?}\nthe page:\n{}",
-                    self.complaints,
-                    text.as_str().unwrap_or_default()
-                );
-            }
-        }
+        eventually(expression, || match self.evaluate(&guarded) == true {
+            true => Ok(()),
+            false => Err((
+                self.evaluate("document.body?.innerText"),
+                self.complaints.clone(),
+            )),
+        });
     }
 
     /// Sets the size of the window.

@@ -3,16 +3,13 @@
 mod browser;
 
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use browser::Browser;
 use serde_json::{Value, json};
 
-use crate::node::http::{self, Answer};
-use crate::node::{Node, free_port};
-
-/// How long a test waits for something that must happen.
-const PATIENCE: Duration = Duration::from_secs(30);
+use testkit::eventually;
+use testkit::http::{self, Answer};
+use testkit::{Node, free_port};
 
 /// Where the resource API of a node listens.
 struct Api(String);
@@ -35,17 +32,8 @@ impl Api {
 
     /// The server makes its first objects soon after its start. This one is the last.
     fn wait_for_namespace(&self) {
-        let deadline = Instant::now() + PATIENCE;
-        while http::get(
-            &self.0,
-            "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes",
-        )
-        .status
-            != 200
-        {
-            assert!(Instant::now() < deadline, "no namespace in time");
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        let path = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes";
+        eventually(path, || http::get(&self.0, path).status == 200);
     }
 
     fn get(&self, path: &str) -> Value {
@@ -56,12 +44,11 @@ impl Api {
 
     fn send(&self, method: &str, path: &str, object: &Value) -> Value {
         let json = [("content-type", "application/json")];
-        let deadline = Instant::now() + PATIENCE;
-        let mut answer = http::call(&self.0, method, path, &json, &object.to_string());
         // 503: nothing was written. A busy machine may lose its leader for a moment.
-        while answer.status == 503 && Instant::now() < deadline {
-            answer = http::call(&self.0, method, path, &json, &object.to_string());
-        }
+        let answer = eventually("a leader", || {
+            let response = http::call(&self.0, method, path, &json, &object.to_string());
+            (response.status != 503).then_some(response)
+        });
         assert!(answer.status < 300, "{method} {path}: {}", answer.body);
         serde_json::from_str(&answer.body).unwrap()
     }
@@ -97,6 +84,7 @@ fn has_row(section: &str, words: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "make test-long PARTS=browser"]
 fn a_browser_shows_nodes_kinds_changes_and_the_history_of_an_object() {
     let folder = tempfile::tempdir().unwrap();
     let api = Api::somewhere();
@@ -183,46 +171,11 @@ fn a_browser_shows_nodes_kinds_changes_and_the_history_of_an_object() {
 }
 
 #[test]
+#[ignore = "make test-long PARTS=browser"]
 fn the_page_shows_all_members_and_marks_those_that_do_not_answer() {
-    let folder = tempfile::tempdir().unwrap();
-    let names = ["n1", "n2", "n3"];
-    let peers = names.map(|_| format!("http://127.0.0.1:{}", free_port()));
-    let initial: Vec<String> = names
-        .iter()
-        .zip(&peers)
-        .map(|(name, url)| format!("{name}={url}"))
-        .collect();
-    let initial = initial.join(",");
-    let apis = names.map(|_| Api::somewhere());
-    let mut nodes: Vec<Node> = (0..3)
-        .map(|place| {
-            let data = folder.path().join(names[place]);
-            let url = apis[place].url();
-            Node::launch(
-                &[],
-                &data,
-                &[
-                    "--name",
-                    names[place],
-                    "--listen-peer-urls",
-                    &peers[place],
-                    "--initial-advertise-peer-urls",
-                    &peers[place],
-                    "--initial-cluster",
-                    &initial,
-                    "--insecure-peers",
-                    "--listen-api-urls",
-                    &url,
-                ],
-            )
-        })
-        .collect();
-    for node in &mut nodes {
-        node.wait_for_log("ready to serve client requests");
-    }
-    for api in &apis {
-        api.wait_for_namespace();
-    }
+    let mut cluster = crate::cluster::start();
+    let names = testkit::NAMES;
+    let apis: Vec<_> = cluster.apis.iter().cloned().map(Api).collect();
     // The leader may change meanwhile: the page shows which member it is.
     let (asked, other) = (1, 2);
     for value in ["red", "green", "blue"] {
@@ -247,7 +200,7 @@ fn the_page_shows_all_members_and_marks_those_that_do_not_answer() {
     browser.wait_for(&has_row("nodes", &[names[other], "KiB"]));
     browser.wait_for("document.querySelectorAll('#object .versions > li').length === 3");
 
-    nodes.remove(other).kill();
+    cluster.kill(other);
     browser.wait_for(&has_row(
         "nodes",
         &[names[other], "down", "connection refused"],
@@ -256,6 +209,7 @@ fn the_page_shows_all_members_and_marks_those_that_do_not_answer() {
 }
 
 #[test]
+#[ignore = "make test-long PARTS=browser"]
 fn the_page_shows_why_an_object_waits_and_hides_the_values_of_secrets() {
     let folder = tempfile::tempdir().unwrap();
     let api = Api::somewhere();
@@ -418,6 +372,7 @@ fn the_history_of_a_key_is_complete_and_comes_in_pages() {
 }
 
 #[test]
+#[ignore = "make test-long PARTS=browser"]
 fn a_browser_without_access_sees_no_data_but_learns_how_to_get_access() {
     let folder = tempfile::tempdir().unwrap();
     let api = Api::somewhere();

@@ -4,8 +4,8 @@
   steps:
   - run: version
     out: |
-      Client Version: v1.37.1
-      Kustomize Version: v5.8.1
+      Client Version: v1.37.<any>
+      Kustomize Version: <any>
       Server Version: v1.37.1
   - run: version -o json
     out: |

@@ -31,15 +31,13 @@ mod expected;
 mod run;
 mod table;
 
-use std::path::Path;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
 
 use case::Case;
 use run::Target;
 
-use crate::node::{Node, free_port, http};
+use testkit::{Cluster, free_port};
 
 /// Cases at the same time.
 const WORKERS: usize = 4;
@@ -47,33 +45,21 @@ const WORKERS: usize = 4;
 /// The tests of this file need the whole machine: they run one after the other.
 static MACHINE: Mutex<()> = Mutex::new(());
 
-/// Starts a node with the resource API, but does not wait for it.
-fn launch(folder: &Path, flags: &[&str]) -> (Node, Target) {
-    let api = format!("127.0.0.1:{}", free_port());
-    let url = format!("http://{api},https://127.0.0.1:{}", free_port());
-    let mut all = vec!["--listen-api-urls", &url, "--insecure-peers"];
-    all.extend(flags);
-    let node = Node::launch(&[], folder, &all);
-    let etcd = node.endpoint.clone();
-    (
-        node,
-        Target {
-            api,
-            etcd,
-            pki: folder.join("pki"),
-        },
-    )
-}
-
-fn await_ready(node: &mut Node) {
-    node.wait_for_log("ready to serve client requests");
-}
-
-/// Whether a member is the leader.
-fn leads(target: &Target) -> bool {
-    let answer = http::post(&target.etcd, "/v3/maintenance/status", "{}");
-    let status: serde_json::Value = serde_json::from_str(&answer.body).unwrap();
-    status["leader"] == status["header"]["member_id"]
+/// Starts a cluster, and returns a follower, or the only member.
+fn start(members: usize) -> (Cluster, Target) {
+    let mut cluster = Cluster::new(members).election_timeout(5000).with_api();
+    for (flags, api) in cluster.flags.iter_mut().zip(&cluster.apis) {
+        let secure = format!("https://127.0.0.1:{}", free_port());
+        flags.push(format!("--listen-api-urls=http://{api},{secure}"));
+    }
+    cluster.start_all();
+    let index = (cluster.leader() + 1) % members;
+    let target = Target {
+        api: cluster.apis[index].clone(),
+        etcd: cluster.node(index).endpoint.clone(),
+        pki: cluster.path(index).join("pki"),
+    };
+    (cluster, target)
 }
 
 /// Cases that run only if `CASES` chooses them.
@@ -130,9 +116,7 @@ fn all_pass(target: &Target, share: usize) {
 #[test]
 fn kubectl_works_with_one_node() {
     let _machine = MACHINE.lock().unwrap_or_else(|held| held.into_inner());
-    let folder = tempfile::tempdir().unwrap();
-    let (mut node, target) = launch(&folder.path().join("data"), &[]);
-    await_ready(&mut node);
+    let (_cluster, target) = start(1);
     all_pass(&target, 0);
     if std::env::var_os("CASES").is_none() {
         table::compare(&case::all(), is_not_yet);
@@ -141,42 +125,9 @@ fn kubectl_works_with_one_node() {
 
 #[test]
 fn kubectl_works_through_a_follower_of_three() {
-    const NAMES: [&str; 3] = ["a", "b", "c"];
     let _machine = MACHINE.lock().unwrap_or_else(|held| held.into_inner());
-    let folder = tempfile::tempdir().unwrap();
-    let peers = NAMES.map(|_| format!("http://127.0.0.1:{}", free_port()));
-    let members = NAMES.iter().zip(&peers);
-    let members: Vec<String> = members.map(|(name, url)| format!("{name}={url}")).collect();
-    let members = members.join(",");
-    let mut nodes = Vec::new();
-    let mut targets = Vec::new();
-    // No node serves before there is a quorum, so start all of them before waiting.
-    for (name, peer) in NAMES.iter().zip(&peers) {
-        let flags = [
-            "--name",
-            name,
-            "--listen-peer-urls",
-            peer,
-            "--initial-advertise-peer-urls",
-            peer,
-            "--initial-cluster",
-            &members,
-            // The leader stays, even if the machine is busy.
-            "--election-timeout",
-            "5000",
-        ];
-        let (node, target) = launch(&folder.path().join(name), &flags);
-        nodes.push(node);
-        targets.push(target);
-    }
-    nodes.iter_mut().for_each(await_ready);
-    let deadline = Instant::now() + Duration::from_secs(20);
-    while !targets.iter().any(leads) {
-        assert!(Instant::now() < deadline, "no leader");
-        std::thread::sleep(Duration::from_millis(50));
-    }
-    let follower = targets.iter().find(|target| !leads(target)).unwrap();
-    all_pass(follower, 1);
+    let (_cluster, follower) = start(3);
+    all_pass(&follower, 1);
 }
 
 /// Shows that the cases are right. Only those that need no controller manager can pass.

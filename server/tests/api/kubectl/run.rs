@@ -4,14 +4,15 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::json;
 use tempfile::TempDir;
 
 use super::case::{Case, Step, words};
 use super::expected::is_so;
-use crate::node::{http, real};
+use testkit::http;
+use testkit::retry;
 
 /// How long a test waits for something that must happen.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -21,8 +22,6 @@ const LIMIT: Duration = Duration::from_secs(60);
 
 /// How long to wait for the first output of a command.
 const BEGINNING: Duration = Duration::from_secs(2);
-
-const PAUSE: Duration = Duration::from_millis(10);
 
 /// The server under test.
 pub(crate) struct Target {
@@ -118,19 +117,20 @@ impl Run<'_> {
     }
 
     fn step(&mut self, step: &Step) -> Result<(), String> {
-        let deadline = Instant::now() + PATIENCE;
-        let outcome = loop {
+        let mut attempt = || {
             let outcome = match step.meanwhile.as_slice() {
                 [] => self.start(step).end(LIMIT),
                 meanwhile => self.start_and_do(step, meanwhile)?,
             };
             match self.complaint(step, &outcome) {
-                None => break outcome,
-                Some(_) if step.eventually && Instant::now() < deadline => {
-                    std::thread::sleep(20 * PAUSE);
-                }
-                Some(complaint) => return Err(self.report(step, &complaint, &outcome)),
+                None => Ok(outcome),
+                Some(complaint) => Err(self.report(step, &complaint, &outcome)),
             }
+        };
+        let outcome = if step.eventually {
+            retry(PATIENCE, attempt)?
+        } else {
+            attempt()?
         };
         if let Some(name) = &step.save {
             let value = outcome.out.trim().to_owned();
@@ -145,14 +145,14 @@ impl Run<'_> {
         let is_etcdctl = words.first().is_some_and(|word| word == "etcdctl");
         let mut command = if is_etcdctl {
             words.remove(0);
-            let mut command = Command::new(real::tool("etcdctl"));
+            let mut command = Command::new(testkit::tool("etcdctl"));
             command.args(crate::shared::etcdctl_flags(
                 &self.target.etcd,
                 &self.target.pki,
             ));
             command
         } else {
-            Command::new(real::tool("kubectl"))
+            Command::new(testkit::tool("kubectl"))
         };
         // A file, unlike a pipe, takes the whole text before the command reads.
         let stdin = Output::new();
@@ -246,17 +246,12 @@ fn indented(text: &str) -> String {
 impl Running {
     /// Waits until a condition holds; false if the time is over, or the command has ended.
     fn wait(&mut self, time: Duration, is_so: impl Fn(&Self) -> bool) -> bool {
-        let deadline = Instant::now() + time;
-        loop {
+        let done = retry(time, || {
             let has_ended = self.child.try_wait().unwrap().is_some();
-            if is_so(self) {
-                return true;
-            }
-            if has_ended || Instant::now() >= deadline {
-                return false;
-            }
-            std::thread::sleep(PAUSE);
-        }
+            let holds = is_so(self);
+            (holds || has_ended).then_some(holds)
+        });
+        done.unwrap_or(false)
     }
 
     /// Waits until the command ends, and kills it after this time.

@@ -29,8 +29,8 @@ use serde_json::json;
 use server::etcd::Rpc;
 
 use super::{CHEAP, PASSWORD, add_user, base64, done, enable, log_in};
-use crate::node::Node;
-use crate::node::real::{self, Etcd};
+use testkit::Node;
+use testkit::real::{self, Etcd};
 
 /// The users, after nobody and one with a token that nobody gave out.
 const USERS: [&str; 6] = ["idle", "reader", "writer", "owner", "part", "root"];

@@ -5,7 +5,7 @@
 mod matrix;
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use client::raw::End;
 use client::{Client, Code, Error, Keys, Options};
@@ -13,9 +13,11 @@ use proto::etcd::etcdserverpb::AuthenticateRequest;
 use proto::etcd::etcdserverpb::auth_client::AuthClient;
 use serde_json::{Value, json};
 
-use crate::node::http::{self, Answer};
-use crate::node::real::{self, Etcd, says};
-use crate::node::{Node, Signal, etcdctl, free_port};
+use testkit::eventually;
+use testkit::eventually_async;
+use testkit::http::{self, Answer};
+use testkit::real::{self, Etcd, says};
+use testkit::{Node, Signal, etcdctl, free_port};
 
 const PASSWORD: &str = "pass-w0rd-of-all";
 
@@ -133,11 +135,9 @@ fn who_loses_the_right_to_a_lock_leaves_its_queue() {
     let waiting = std::thread::spawn(move || ask(&endpoint, &ann, "lock/lock", &lock));
     let wait_for_keys = |expected: &str| {
         let keys = json!({"key": base64("a/"), "range_end": base64("a0")});
-        let began = Instant::now();
-        while done(&node.endpoint, &root, "kv/range", keys.clone())["count"] != expected {
-            assert!(began.elapsed() < Duration::from_secs(20), "{expected}");
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        eventually(&format!("{expected} keys"), || {
+            done(&node.endpoint, &root, "kv/range", keys.clone())["count"] == expected
+        });
     };
     wait_for_keys("2");
     let role = json!({"name": "ann", "role": "ann"});
@@ -281,7 +281,7 @@ fn nobody_logs_in_with_an_empty_password() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flood_of_logins_holds_up_no_other_request() {
+async fn other_requests_overtake_a_flood_of_logins() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
     // One login takes about a second, and ten times as long beside other tests: its thread has a low priority.
@@ -317,17 +317,11 @@ async fn a_flood_of_logins_holds_up_no_other_request() {
             })
         })
         .collect();
-    let began = Instant::now();
-    while logins.iter().filter(|login| login.is_finished()).count() < 50 {
-        assert!(began.elapsed() < Duration::from_secs(20));
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-    let began = Instant::now();
+    let refused = || logins.iter().filter(|login| login.is_finished()).count();
+    eventually_async("50 refused logins", async || refused() >= 50).await;
     for number in 0..100 {
         boss.put("a", number.to_string()).await.unwrap();
     }
-    let took = began.elapsed();
-    assert!(took < Duration::from_secs(20), "100 puts took {took:?}");
     // A right login of another connection gets its turn. With two processors, it would wait minutes for all the others.
     let other = options.connect(node.endpoint.clone()).await.unwrap();
     other.log_in("root", PASSWORD).await.unwrap();

@@ -1,7 +1,7 @@
 //! The same requests to Holdfast and to the real etcd: every field of every answer is compared, refusals included.
 //!
 //! `SEED=` repeats a run, `COMMANDS=` makes it longer, `PAIRS=` says how many pairs of servers run side by side,
-//! `ETCD=` names another etcd than the one that `make etcd` builds.
+//! `ETCD=` names another etcd than the one that `.ci/tools.sh etcd` builds.
 
 #![allow(
     clippy::unwrap_used,

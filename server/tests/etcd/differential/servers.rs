@@ -6,8 +6,8 @@ use rustix::fs::statvfs;
 use tempfile::TempDir;
 
 use crate::differential::side::Side;
-use crate::node::Node;
-use crate::node::real::{Etcd, peer_url};
+use testkit::Node;
+use testkit::real::{Etcd, peer_url};
 
 /// Free space for four pairs: Holdfast refuses writes long before a disk is full.
 const ROOM: u64 = 8 << 30;

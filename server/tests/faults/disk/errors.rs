@@ -6,8 +6,8 @@ use std::time::Duration;
 use client::{Client, ListOptions, Options};
 
 use crate::disk::template::{ADVICE, FLAGS, Outcome, Template, connect, name_of, named, outcome};
-use crate::node::Node;
-use crate::node::fault::Fault;
+use testkit::Node;
+use testkit::fault::Fault;
 
 /// Puts until the node is gone; gives what was acknowledged.
 async fn put_until_it_stops(client: &Client, prefix: &str, bytes: usize) -> Vec<(String, i64)> {

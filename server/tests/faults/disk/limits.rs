@@ -6,7 +6,7 @@ use client::Options;
 use serde_json::Value;
 
 use crate::disk::template::{FLAGS, Template, connect, read_all};
-use crate::node::Node;
+use testkit::Node;
 
 /// Starts a node that must refuse to start, and returns its error.
 fn refused(wrapper: &[&str], data: &std::path::Path) -> String {

@@ -12,7 +12,7 @@ use proto::etcd::mvccpb::event::EventType;
 use serde_json::Value;
 
 use crate::damage::quiet;
-use crate::node::Node;
+use testkit::Node;
 
 /// The least memory, so that values are read from files, and no scrub in the background.
 pub(crate) const FLAGS: [&str; 4] = ["--memory-budget", "64MiB", "--scrub-rate", "0"];

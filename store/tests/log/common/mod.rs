@@ -1,5 +1,4 @@
 //! What the tests of the log share: opening it on a disk, entries, callbacks that remember.
-#![allow(dead_code, reason = "each test file uses its part")]
 
 pub(crate) mod model;
 

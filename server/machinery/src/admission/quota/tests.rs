@@ -436,7 +436,7 @@ fn a_recount_writes_amounts_in_canonical_form() {
 }
 
 #[test]
-fn many_containers_are_added_up_in_a_moment() {
+fn the_usage_of_many_containers_is_summed() {
     let (mut containers, mut statuses) = (Vec::new(), Vec::new());
     for number in 0..10_000 {
         let asked = json!({ "cpu": "1", (format!("example.com/{number}")): "1" });

@@ -377,7 +377,7 @@ fn a_very_long_name_is_not_repeated_in_many_warnings() {
 }
 
 #[test]
-fn many_groups_and_resources_in_a_webhook_rule_are_checked_quickly() {
+fn a_large_webhook_rule_warns_once_for_each_excluded_resource() {
     let mut groups = vec!["a"; 30_000];
     let mut plurals = vec!["b"; 30_000];
     groups.extend(["authorization.k8s.io", "authentication.k8s.io"]);

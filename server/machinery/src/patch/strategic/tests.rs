@@ -774,7 +774,7 @@ mod difference {
 }
 
 #[test]
-fn many_keys_are_retained_in_a_moment() {
+fn retain_keys_keeps_a_long_list_of_keys() {
     let names: Vec<String> = (0..20_000).map(|name| name.to_string()).collect();
     let mut labels: Value = names.iter().map(|name| (name.as_str(), "")).collect();
     let before = labels.clone();

@@ -37,7 +37,7 @@ fn a_table_shows_a_running_pod() {
 }
 
 #[test]
-fn many_gates_and_sidecars_take_no_longer_than_a_moment() {
+fn many_readiness_gates_and_sidecars_are_counted() {
     let names = || (0..10_000).map(|number| number.to_string());
     let all = |make: fn(String) -> Value| -> Value { names().map(make).collect() };
     let pod = json!({

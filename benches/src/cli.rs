@@ -1,0 +1,221 @@
+//! The command line: subcommands, value parsers and usage errors.
+
+use std::fmt;
+use std::time::Duration;
+
+use anyhow::Result;
+use clap::builder::RangedU64ValueParser;
+use clap::parser::ValueSource;
+use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser};
+
+use crate::load::{self, Work};
+use crate::measures::control_plane::{self, access, objects};
+use crate::measures::{
+    catchup, compare, failover, fanout, isolation, kubernetes, operations, scale,
+};
+
+/// Benchmarks for etcd v3 clusters and for Holdfast's Kubernetes API
+///
+/// put, get, list, txn, lease and load run against an existing cluster, with etcdctl's connection flags and ETCDCTL_*
+/// variables. So do fanout and kubernetes if they are given endpoints. Everything else starts its own servers on this
+/// machine.
+#[derive(Parser)]
+#[command(name = "holdfast-bench", version)]
+enum Command {
+    /// Puts to random keys
+    #[command(after_help = operations::DEFAULTS)]
+    Put(operations::Args),
+    /// Linearizable gets of random keys
+    #[command(after_help = operations::DEFAULTS)]
+    Get(operations::Args),
+    /// Paginated lists of 500 keys per page, as Kubernetes sends them
+    #[command(after_help = operations::DEFAULTS)]
+    List(operations::Args),
+    /// Compare-and-swap transactions, as Kubernetes sends them
+    #[command(after_help = operations::DEFAULTS)]
+    Txn(operations::Args),
+    /// Lease keep-alives
+    #[command(after_help = operations::DEFAULTS)]
+    Lease(operations::Args),
+    /// One run of any workload, without safety limits; prints JSON
+    ///
+    /// Each workload has its own defaults. Its keys, under /bench/, are not deleted afterwards.
+    Load(load::Args),
+    /// Watch throughput and latency by number of watchers
+    ///
+    /// Each data point takes two runs. One measures throughput, with as many puts as --limit allows. The other measures
+    /// the latency from a put's scheduled time to its event, at --rate. Both check that every event arrives exactly once
+    /// and in order.
+    Fanout(fanout::Args),
+    /// How many Kubernetes nodes the store can serve
+    ///
+    /// Simulates node leases, node and pod status updates, events, lists and the watches of three API servers, at
+    /// published rates. Reports the largest size at which the p99 of writes and events stays below 100 ms, and below 1 s.
+    Kubernetes(kubernetes::Args),
+    /// CPU per operation, throughput and latency of every workload, compared with etcd
+    Compare(compare::Args),
+    /// Write downtime of a three-member cluster that loses its leader, compared with etcd
+    Failover(failover::Args),
+    /// How fast a new member catches up with a busy cluster, compared with etcd
+    Catchup(catchup::Args),
+    /// Large data sets and long runs; prints JSON
+    Scale(scale::Args),
+    /// Latency of a well-behaved client while another client sends a disruptive load
+    Isolation(isolation::Args),
+    /// Server CPU and memory under a real control plane, compared with kube-apiserver
+    ///
+    /// kube-controller-manager and kube-scheduler start pods on kwok's fake nodes.
+    ControlPlane(control_plane::Args),
+    /// Cost of server-side apply, managed fields, CEL rules and many CRDs, compared with kube-apiserver
+    Objects(objects::Args),
+    /// Cost of RBAC and tokens, and latency during a request flood, compared with kube-apiserver
+    Access(access::Args),
+}
+
+/// Parses the command line and runs the subcommand.
+pub(crate) fn run() -> Result<()> {
+    let matches = Command::command().get_matches();
+    let invocation = &Invocation::of(&matches);
+    match &Command::from_arg_matches(&matches)? {
+        Command::Put(args) => operations::main(args, invocation, Work::Put),
+        Command::Get(args) => operations::main(args, invocation, Work::Get),
+        Command::List(args) => operations::main(args, invocation, Work::ListPages),
+        Command::Txn(args) => operations::main(args, invocation, Work::Update),
+        Command::Lease(args) => operations::main(args, invocation, Work::KeepAlive),
+        Command::Load(args) => load::main(args),
+        Command::Fanout(args) => fanout::main(args, invocation),
+        Command::Kubernetes(args) => kubernetes::main(args, invocation),
+        Command::Compare(args) => compare::main(args, invocation),
+        Command::Failover(args) => failover::main(args, invocation),
+        Command::Catchup(args) => catchup::main(args, invocation),
+        Command::Scale(args) => scale::main(args),
+        Command::Isolation(args) => isolation::main(args, invocation),
+        Command::ControlPlane(args) => control_plane::main(args, invocation),
+        Command::Objects(args) => objects::main(args, invocation),
+        Command::Access(args) => access::main(args, invocation),
+    }
+}
+
+/// Help headings. Options under these two do not affect the load and may hold secrets, so reports omit them.
+pub(crate) const CLUSTER_HEADING: &str = "Existing cluster";
+pub(crate) const OUTPUT_HEADING: &str = "Output";
+pub(crate) const SERVERS_HEADING: &str = "Local servers";
+
+/// The subcommand and the options that define its load. Reports record it so that `--compare` can detect a mismatch.
+pub(crate) struct Invocation {
+    pub(crate) command: String,
+    pub(crate) options: String,
+}
+
+impl Invocation {
+    fn of(matches: &ArgMatches) -> Invocation {
+        let (name, matches) = matches.subcommand().expect("a subcommand is required");
+        let root = Command::command();
+        let command = root.find_subcommand(name).expect("it was just parsed");
+        let options = command.get_arguments().filter_map(|arg| {
+            let id = arg.get_id().as_str();
+            let heading = arg.get_help_heading();
+            if matches!(heading, Some(CLUSTER_HEADING | OUTPUT_HEADING))
+                || matches.value_source(id)? != ValueSource::CommandLine
+            {
+                return None;
+            }
+            let values = matches.get_raw(id)?.map(|value| value.to_string_lossy());
+            let values = values.collect::<Vec<_>>().join(",");
+            Some(format!("--{}={values}", arg.get_long()?))
+        });
+        let mut options: Vec<_> = options.collect();
+        options.sort_unstable();
+        Invocation {
+            command: name.to_owned(),
+            options: options.join(" "),
+        }
+    }
+}
+
+/// An invalid command line that clap cannot detect. The process exits with status 2.
+#[derive(Debug)]
+pub(crate) struct UsageError(pub(crate) String);
+
+impl fmt::Display for UsageError {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{} (see --help)", self.0)
+    }
+}
+
+impl std::error::Error for UsageError {}
+
+/// Fails with a [`UsageError`] if the condition holds.
+pub(crate) fn reject_if(condition: bool, message: impl Into<String>) -> Result<()> {
+    match condition {
+        true => Err(UsageError(message.into()).into()),
+        false => Ok(()),
+    }
+}
+
+/// Parses an integer that is at least `min`.
+pub(crate) fn at_least<T: TryFrom<u64>>(min: u64) -> RangedU64ValueParser<T> {
+    RangedU64ValueParser::new().range(min..)
+}
+
+/// Parses a finite number that is 0 or more.
+pub(crate) fn non_negative(text: &str) -> Result<f64, &'static str> {
+    let value = text.parse::<f64>().ok();
+    let value = value.filter(|value| value.is_finite() && *value >= 0.0);
+    value.ok_or("expected a number, 0 or more")
+}
+
+/// Parses a finite number above 0.
+pub(crate) fn positive(text: &str) -> Result<f64, &'static str> {
+    let value = non_negative(text).ok().filter(|value| *value > 0.0);
+    value.ok_or("expected a number above 0")
+}
+
+/// Parses a number of seconds, which may have a fraction.
+pub(crate) fn seconds(text: &str) -> Result<Duration, &'static str> {
+    Duration::try_from_secs_f64(non_negative(text)?).map_err(|_| "too long")
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::error::ErrorKind::{ArgumentConflict, UnknownArgument, ValueValidation};
+    use clap::{ArgMatches, CommandFactory as _};
+
+    use super::{Command, Invocation};
+
+    fn parse(line: &str) -> Result<ArgMatches, clap::Error> {
+        let arguments = ["holdfast-bench"].into_iter().chain(line.split(' '));
+        Command::command().try_get_matches_from(arguments)
+    }
+
+    #[test]
+    fn the_definition_is_consistent() {
+        Command::command().debug_assert();
+    }
+
+    #[test]
+    fn reports_record_only_the_options_that_define_the_load() {
+        let line = "fanout --watchers 5,7 --user root:secret --json new.json --compare old.json --endpoints a:1 --rate=3";
+        let Invocation { command, options } = Invocation::of(&parse(line).unwrap());
+        assert_eq!(command, "fanout");
+        assert_eq!(options, "--rate=3 --watchers=5,7");
+    }
+
+    #[test]
+    fn invalid_and_ignored_options_are_rejected() {
+        for (line, kind) in [
+            ("put --plots x", UnknownArgument),
+            ("put --rate nan", ValueValidation),
+            ("put --json no/such/directory.json", ValueValidation),
+            ("control-plane --pods 0", ValueValidation),
+            ("compare --api --tls", ArgumentConflict),
+            ("compare --api --servers etcd", ArgumentConflict),
+            ("compare --quick --seconds 5", ArgumentConflict),
+            ("fanout --servers etcd --dry-run", ArgumentConflict),
+            ("fanout --endpoints a:1 --members 3", ArgumentConflict),
+            ("kubernetes --endpoints a:1 --data-dir x", ArgumentConflict),
+        ] {
+            assert_eq!(parse(line).unwrap_err().kind(), kind, "{line}");
+        }
+    }
+}

@@ -1,0 +1,347 @@
+//! Runs against an existing cluster, Holdfast and etcd: what is announced, what is checked and what is cleaned up. The
+//! tests check counts and outcomes, never timing or memory.
+#![allow(clippy::unwrap_used, reason = "a test ends where it fails")]
+
+use std::process::{Command, Output, Stdio};
+
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
+    KeyPair, KeyUsagePurpose,
+};
+use serde_json::Value;
+use tempfile::TempDir;
+use testkit::{Node, free_port};
+
+const BENCH: &str = env!("CARGO_BIN_EXE_holdfast-bench");
+const PREFIX: &str = "/holdfast-bench/";
+/// Schedules fewer operations than there are clients, so a slow server cannot make the generator skip any.
+const SHORT_RUN: [&str; 3] = ["--seconds=0.5", "--rate=40", "--keys=100"];
+
+/// A server that ends with its test.
+struct Server {
+    node: Node,
+    url: String,
+    folder: TempDir,
+}
+
+impl Server {
+    fn start(program: &str) -> Server {
+        Server::start_with(program, "http", &[], &[])
+    }
+
+    /// With more flags, and with what clients need in their environment.
+    fn start_with(
+        program: &str,
+        scheme: &str,
+        flags: &[String],
+        environment: &[(&str, String)],
+    ) -> Server {
+        let [url, peer] =
+            [scheme, "http"].map(|scheme| format!("{scheme}://127.0.0.1:{}", free_port()));
+        let binary = match program {
+            "holdfast" => testkit::holdfast(),
+            program => testkit::tool(program),
+        };
+        let folder = tempfile::tempdir().unwrap();
+        let mut node = Node::single(&binary, &folder.path().join("data"), [&url, &peer], flags);
+        let mut probe = Command::new(BENCH);
+        probe
+            .args(["get", "--dry-run", "--probe-timeout=0", "--endpoints", &url])
+            .envs(environment.iter().cloned());
+        node.wait_until(|| probe.output().unwrap().status.success());
+        Server { node, url, folder }
+    }
+
+    /// The machine may be busy with other tests, so slow reads end no run.
+    fn command(&self, name: &str, options: &[&str]) -> Command {
+        let mut command = Command::new(BENCH);
+        command
+            .args([name, "--probe-timeout=0", "--endpoints", &self.url])
+            .args(options);
+        command
+    }
+
+    fn run(&self, name: &str, options: &[&str]) -> Output {
+        self.command(name, options).output().unwrap()
+    }
+
+    /// Runs a command that must succeed, and reads its figures.
+    fn json(&self, name: &str, options: &[&str]) -> Value {
+        let output = self
+            .command(name, options)
+            .arg("--json=-")
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{name}: {}", text(&output.stderr));
+        serde_json::from_slice(&output.stdout).unwrap()
+    }
+
+    fn etcdctl(&self, words: &[&str]) -> String {
+        etcdctl(&self.url, words)
+    }
+
+    fn keys(&self) -> String {
+        keys(&self.url)
+    }
+
+    /// Waits until a run has written a key other than the one that claims the prefix.
+    fn wait_for_load(&mut self) {
+        self.node.wait_until(|| keys(&self.url).contains("/load/"));
+    }
+}
+
+fn etcdctl(url: &str, arguments: &[&str]) -> String {
+    let mut command = Command::new(testkit::tool("etcdctl"));
+    let output = command
+        .args(["--endpoints", url])
+        .args(arguments)
+        .output()
+        .unwrap();
+    assert!(
+        output.status.success(),
+        "{arguments:?}: {}",
+        text(&output.stderr)
+    );
+    text(&output.stdout)
+}
+
+/// All keys under the default prefix.
+fn keys(url: &str) -> String {
+    etcdctl(url, &["get", "--prefix", PREFIX, "--keys-only"])
+}
+
+fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
+}
+
+#[test]
+fn a_fan_out_reaches_every_watcher_in_each_pattern_and_leaves_no_key() {
+    for program in ["holdfast", "etcd"] {
+        let server = Server::start(program);
+        let page = server.folder.path().join("page.html");
+        let page_option = format!("--html={}", page.display());
+        let options = [
+            "--watchers=3,120",
+            "--seconds=0.5",
+            "--limit=20000",
+            "--rate=50",
+        ];
+        let report = server.json("fanout", &[&options[..], &[&page_option]].concat());
+        assert_eq!(report["fault"], Value::Null);
+        let runs = report["runs"].as_array().unwrap();
+        let seen: Vec<_> = runs
+            .iter()
+            .map(|run| {
+                (
+                    run["pattern"].as_str().unwrap(),
+                    run["watchers"].as_u64().unwrap(),
+                )
+            })
+            .collect();
+        let patterns = ["prefix", "keys", "kubernetes"];
+        let expected = patterns.map(|pattern| [(pattern, 3), (pattern, 120)]);
+        assert_eq!(seen, expected.concat(), "{program}");
+        for run in runs {
+            assert!(run["per_second"].is_f64(), "{run}");
+            assert!(run["latency"]["p99_us"].is_f64(), "{run}");
+            // The server was found by its port.
+            assert!(run["cpu_us"].is_f64(), "{run}");
+        }
+        assert_eq!(
+            std::fs::read_to_string(page)
+                .unwrap()
+                .matches("<svg")
+                .count(),
+            3
+        );
+        assert_eq!(server.keys(), "", "{program}");
+    }
+}
+
+#[test]
+fn every_operation_runs_and_says_before_what_it_will_do() {
+    for program in ["holdfast", "etcd"] {
+        let server = Server::start(program);
+        for name in ["put", "get", "list", "txn", "lease"] {
+            let output = server.run(name, &SHORT_RUN);
+            let said = text(&output.stderr);
+            assert!(output.status.success(), "{name} on {program}: {said}");
+            assert!(said.contains("are below /holdfast-bench/"), "{said}");
+            assert!(
+                text(&output.stdout).contains("operations/s"),
+                "{name} on {program}"
+            );
+        }
+        assert_eq!(server.keys(), "", "{program}");
+    }
+}
+
+#[test]
+fn the_load_of_kubernetes_runs_and_names_the_size_that_is_served() {
+    for program in ["holdfast", "etcd"] {
+        let server = Server::start(program);
+        let output = server.run("kubernetes", &["--nodes=200", "--seconds=1"]);
+        assert!(
+            output.status.success(),
+            "{program}: {}",
+            text(&output.stderr)
+        );
+        let said = text(&output.stdout);
+        assert!(
+            said.contains("At a p99 below 100 ms, this cluster serves"),
+            "{said}"
+        );
+        assert_eq!(server.keys(), "", "{program}");
+    }
+}
+
+#[test]
+fn a_dry_run_writes_nothing() {
+    let server = Server::start("holdfast");
+    let revision = || server.etcdctl(&["get", "x", "--write-out=json"]);
+    let before = revision();
+    let output = server.run("fanout", &["--dry-run"]);
+    assert!(output.status.success());
+    assert!(text(&output.stderr).contains("up to 1,000 watchers"));
+    assert_eq!(text(&output.stdout), "");
+    assert_eq!(revision(), before);
+}
+
+#[test]
+fn ctrl_c_removes_the_keys() {
+    for program in ["holdfast", "etcd"] {
+        let mut server = Server::start(program);
+        let mut command = server.command("put", &["--seconds=600"]);
+        let mut child = command.stderr(Stdio::null()).spawn().unwrap();
+        server.wait_for_load();
+        let signalled = Command::new("kill")
+            .arg("-INT")
+            .arg(child.id().to_string())
+            .status();
+        assert!(signalled.unwrap().success());
+        assert_eq!(child.wait().unwrap().code(), Some(130), "{program}");
+        assert_eq!(server.keys(), "", "{program}");
+    }
+}
+
+#[test]
+fn a_prefix_with_keys_is_refused_and_they_stay() {
+    for program in ["holdfast", "etcd"] {
+        let server = Server::start(program);
+        server.etcdctl(&["put", "/holdfast-bench/mine", "x"]);
+        let output = server.run("put", &["--seconds=0.1"]);
+        assert_eq!(output.status.code(), Some(1));
+        let said = text(&output.stderr);
+        assert!(
+            said.contains("below /holdfast-bench/ there are keys already: 1")
+                && said.contains("They are not of this program"),
+            "{said}"
+        );
+        assert_eq!(server.keys().trim(), "/holdfast-bench/mine");
+        let output = server.run("put", &[&SHORT_RUN[..], &["--prefix=/elsewhere/"]].concat());
+        assert!(output.status.success(), "{}", text(&output.stderr));
+    }
+}
+
+#[test]
+fn an_earlier_result_is_shown_beside_the_new_one() {
+    let server = Server::start("holdfast");
+    let file = server.folder.path().join("old.json");
+    let file = file.to_str().unwrap();
+    let output = server.run("put", &[&SHORT_RUN[..], &["--json", file]].concat());
+    assert!(output.status.success(), "{}", text(&output.stderr));
+    let output = server.run("put", &[&SHORT_RUN[..], &["--compare", file]].concat());
+    let said = text(&output.stdout);
+    let line = |begin: &str| said.lines().find(|line| line.starts_with(begin)).unwrap();
+    for word in ["now", "before", "ratio"] {
+        assert!(line("put").contains(word), "{said}");
+    }
+    assert!(line("operations/s").ends_with('x'), "{said}");
+    assert!(
+        line("`before` is").contains(&server.url) && !said.contains("CAREFUL"),
+        "{said}"
+    );
+
+    let output = server.run("put", &["--seconds=0.5", "--rate=30", "--compare", file]);
+    let said = text(&output.stdout);
+    assert!(
+        said.contains("CAREFUL: the options were different"),
+        "{said}"
+    );
+    let output = server.run("get", &["--compare", file]);
+    assert_eq!(output.status.code(), Some(2));
+    let said = text(&output.stderr);
+    assert!(said.contains("a result of `put`, not of `get`"), "{said}");
+}
+
+#[test]
+fn a_member_that_dies_meanwhile_is_named_also_to_programs() {
+    let mut server = Server::start("holdfast");
+    let file = server.folder.path().join("result.json");
+    let mut command = server.command("put", &["--seconds=600", "--json"]);
+    let child = command.arg(&file).stderr(Stdio::piped()).spawn().unwrap();
+    server.wait_for_load();
+    server.node.signal(testkit::Signal::KILL);
+    let output = child.wait_with_output().unwrap();
+    assert_eq!(output.status.code(), Some(1));
+    let (said, name) = (
+        text(&output.stderr),
+        format!("no more answers from {}", server.url),
+    );
+    assert!(
+        said.contains(&name) && said.contains("the keys are still there"),
+        "{said}"
+    );
+    let result: Value = serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap();
+    assert!(
+        result["fault"].as_str().unwrap().contains(&name),
+        "{result}"
+    );
+}
+
+#[test]
+fn the_variables_of_etcdctl_lead_into_a_cluster_with_tls() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
+    let mut params = CertificateParams::default();
+    params.distinguished_name.push(DnType::CommonName, "ca");
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+    let authority = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+    let mut params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
+    params.extended_key_usages = vec![
+        ExtendedKeyUsagePurpose::ServerAuth,
+        ExtendedKeyUsagePurpose::ClientAuth,
+    ];
+    let key = KeyPair::generate().unwrap();
+    let certificate = params.signed_by(&key, &*authority).unwrap();
+    std::fs::write(path("ca.pem"), authority.pem()).unwrap();
+    std::fs::write(path("c.pem"), certificate.pem()).unwrap();
+    std::fs::write(path("k.pem"), key.serialize_pem()).unwrap();
+
+    let environment = [
+        ("ETCDCTL_CACERT", path("ca.pem")),
+        ("ETCDCTL_CERT", path("c.pem")),
+        ("ETCDCTL_KEY", path("k.pem")),
+    ];
+    let flags = [
+        format!("--trusted-ca-file={}", path("ca.pem")),
+        format!("--cert-file={}", path("c.pem")),
+        format!("--key-file={}", path("k.pem")),
+        "--client-cert-auth".to_owned(),
+    ];
+    let server = Server::start_with("etcd", "https", &flags, &environment);
+    let output = server
+        .command("put", &SHORT_RUN)
+        .envs(environment)
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{}", text(&output.stderr));
+    // Without them, this machine trusts nobody who signed the server's certificate.
+    let output = server.run("put", &SHORT_RUN);
+    assert!(
+        text(&output.stderr).contains("TLS handshake"),
+        "{}",
+        text(&output.stderr)
+    );
+}
