@@ -18,8 +18,16 @@
       ...
           "goVersion": "holdfast-<any>",
       ...
-  - run: get namespace $NS -o name --match-server-version
-    out: namespace/$NS
+  # What `--match-server-version` compares. Only the official binary of this release has the same values.
+  - run: version -o yaml
+    out: |
+      ...
+      serverVersion:
+      ...
+        gitCommit: f78e722310e50bcaca9276be22276d9e91d91308
+        gitTreeState: clean
+        gitVersion: v1.37.1
+      ...
   - run: cluster-info
     out: |
       Kubernetes control plane is running at $SERVER
