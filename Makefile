@@ -7,8 +7,8 @@
 #   make compare-api    compare with the real kube-apiserver; RECORD=1 saves its responses for make test
 #   make control-plane  the real kube-apiserver, controller manager and scheduler on three members
 #   make dist           an optimised, self-contained binary for servers; with profile-guided optimisation: PGO=1
-#   make bench          benchmarks: make bench WHAT="compare --nodes 3"; the list: make bench WHAT=--help
-#   make audit          security advisories and licences of dependencies; also: setup, doc, package, clean
+#   make bench          benchmarks: make bench WHAT="compare --members 3"; the list: make bench WHAT=--help
+#   make audit          security advisories and licences of dependencies; also: setup, test-build, doc, package, clean
 
 export HOLDFAST_CACHE ?= $(HOME)/.cache/holdfast
 export PATH := $(HOLDFAST_CACHE)/tools/bin:$(PATH)

@@ -25,7 +25,7 @@ run() {
   target/dist/holdfast-bench "$@" --holdfast "$server" >"$raw/log" 2>&1 || { cat "$raw/log" >&2; exit 1; }
 }
 run compare --quick --servers holdfast
-run compare --quick --servers holdfast --nodes 3 --tls
+run compare --quick --servers holdfast --members 3 --tls
 run compare --quick --api
 run catchup --servers holdfast --mib 32 --seconds 15
 run access --servers holdfast --rounds 3

@@ -50,7 +50,8 @@ enum Command {
     /// How many Kubernetes nodes the store can serve
     ///
     /// Simulates node leases, node and pod status updates, events, lists and the watches of three API servers, at
-    /// published rates. Reports the largest size at which the p99 of writes and events stays below 100 ms, and below 1 s.
+    /// published rates. Tries growing sizes, and reports the last one before the p99 of writes or events first exceeds
+    /// 100 ms, and 1 s.
     Kubernetes(kubernetes::Args),
     /// CPU per operation, throughput and latency of every workload, compared with etcd
     Compare(compare::Args),
@@ -58,7 +59,7 @@ enum Command {
     Failover(failover::Args),
     /// How fast a new member catches up with a busy cluster, compared with etcd
     Catchup(catchup::Args),
-    /// Large data sets and long runs; prints JSON
+    /// Large data sets and long runs; prints one JSON object for each part
     Scale(scale::Args),
     /// Latency of a well-behaved client while another client sends a disruptive load
     Isolation(isolation::Args),
@@ -207,6 +208,12 @@ mod tests {
             ("put --plots x", UnknownArgument),
             ("put --rate nan", ValueValidation),
             ("put --json no/such/directory.json", ValueValidation),
+            ("put --json /", ValueValidation),
+            ("put --html -", ValueValidation),
+            ("scale --json -", ValueValidation),
+            ("put --connections 0", ValueValidation),
+            ("put --in-flight 0", ValueValidation),
+            ("load --workload put --threads 0", ValueValidation),
             ("control-plane --pods 0", ValueValidation),
             ("compare --api --tls", ArgumentConflict),
             ("compare --api --servers etcd", ArgumentConflict),

@@ -2,13 +2,11 @@
 //!
 //! `wire` is a low-overhead client, and `load` generates load with it. `measures` has the subcommands. They run against
 //! an existing `cluster` or against `servers` that they start, and write a `report`.
-#![allow(
-    clippy::print_stdout,
-    reason = "a command-line tool prints its results"
-)]
+#![warn(clippy::print_stderr)]
 
 mod cli;
 mod cluster;
+mod console;
 mod latency;
 mod load;
 mod measures;
@@ -21,6 +19,7 @@ mod wire;
 use std::process::ExitCode;
 
 use crate::cli::UsageError;
+use crate::console::note;
 use crate::servers::guard;
 use crate::stop::Stopped;
 
@@ -37,7 +36,7 @@ fn main() -> ExitCode {
     let Err(error) = result else {
         return ExitCode::SUCCESS;
     };
-    eprintln!("holdfast-bench: {error:#}");
+    note!("holdfast-bench: {error:#}");
     let is_interrupt = error
         .downcast_ref::<Stopped>()
         .is_some_and(Stopped::is_interrupt);

@@ -225,6 +225,48 @@ fn ctrl_c_removes_the_keys() {
 }
 
 #[test]
+fn a_closed_pipe_stops_the_run_and_the_keys_are_removed() {
+    let mut server = Server::start("holdfast");
+    // Each of the three patterns prints a line of progress.
+    let mut command = server.command("fanout", &["--watchers=3", "--seconds=2"]);
+    let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
+    server.wait_for_load();
+    drop(child.stderr.take());
+    assert_eq!(child.wait().unwrap().code(), Some(130));
+    assert_eq!(server.keys(), "");
+
+    let mut command = server.command("put", &SHORT_RUN);
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    assert!(command.stdout(writer).output().unwrap().status.success());
+    assert_eq!(server.keys(), "");
+}
+
+#[test]
+fn errors_and_reports_name_the_flag_to_change() {
+    let server = Server::start("holdfast");
+    let stderr = |name, options: &[&str]| text(&server.run(name, options).stderr);
+    assert!(stderr("txn", &["--keys=1"]).contains("--keys must be at least 64"));
+    assert!(stderr("put", &["--rate=0.5", "--seconds=1"]).contains("--rate and --seconds"));
+
+    let options = [
+        "--patterns=prefix",
+        "--watchers=10",
+        "--limit=200",
+        "--seconds=0.5",
+    ];
+    let report = server.json("fanout", &options);
+    assert_eq!(report["runs"][0]["latency_rate"], 20.0);
+    assert!(report["report"].to_string().contains("--limit lowered"));
+
+    server.etcdctl(&["user", "add", "root:secret"]);
+    server.etcdctl(&["user", "grant-role", "root", "root"]);
+    server.etcdctl(&["auth", "enable"]);
+    let error = stderr("put", &SHORT_RUN);
+    assert!(error.contains("the cluster requires --user"), "{error}");
+}
+
+#[test]
 fn a_prefix_with_keys_is_refused_and_they_stay() {
     for program in ["holdfast", "etcd"] {
         let server = Server::start(program);
@@ -340,7 +382,7 @@ fn the_variables_of_etcdctl_lead_into_a_cluster_with_tls() {
     // Without them, this machine trusts nobody who signed the server's certificate.
     let output = server.run("put", &SHORT_RUN);
     assert!(
-        text(&output.stderr).contains("TLS handshake"),
+        text(&output.stderr).contains("--cacert names the cluster's CA"),
         "{}",
         text(&output.stderr)
     );

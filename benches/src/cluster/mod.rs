@@ -7,7 +7,7 @@ mod trust;
 
 use std::time::Duration;
 
-use anyhow::{Context, Error, Result, bail, ensure};
+use anyhow::{Error, Result, bail, ensure};
 use bytes::Bytes;
 use clap::builder::NonEmptyStringValueParser;
 use proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -19,6 +19,7 @@ use proto::etcd::etcdserverpb::{
 };
 
 use crate::cli::{self, CLUSTER_HEADING, UsageError};
+use crate::console::note;
 use crate::load::unary::RANGE;
 use crate::report::{count, number};
 use crate::stop;
@@ -121,15 +122,12 @@ impl Visit {
         let mut members = Vec::new();
         let named = endpoints(connection)?;
         for endpoint in &named {
-            let status = status_of(*endpoint).with_context(|| {
-                let mut advice = match named.len() {
-                    1 => "--endpoints names your cluster".to_owned(),
-                    _ => "to measure without it, leave it out of --endpoints".to_owned(),
-                };
-                if endpoint.tls.is_none() {
-                    advice += "; if it uses TLS, write https://";
-                }
-                format!("{} does not say how it is ({advice})", endpoint.url())
+            let status = status_of(*endpoint).map_err(|error| {
+                let advice = advice(&format!("{error:#}"), endpoint, named.len());
+                error.context(format!(
+                    "cannot get the status of {} ({advice})",
+                    endpoint.url()
+                ))
             })?;
             members.push((*endpoint, status));
         }
@@ -187,7 +185,7 @@ impl Visit {
         cost: &Cost,
         work: impl FnOnce() -> Result<T>,
     ) -> Result<Option<T>> {
-        eprintln!("{}", self.words(cost));
+        note!("{}", self.words(cost));
         self.check_space(cost)?;
         if self.is_dry_run {
             return Ok(None);
@@ -216,7 +214,7 @@ impl Visit {
             );
             match done {
                 Ok(_) => bail!(words),
-                Err(_) => eprintln!("holdfast-bench: {words}"),
+                Err(_) => note!("holdfast-bench: {words}"),
             }
         }
         done.map(Some)
@@ -291,11 +289,11 @@ impl Visit {
         let (how, mut is_second) = (self.how_to_remove(), false);
         stop::on_signals(move || {
             if std::mem::replace(&mut is_second, true) {
-                eprintln!("holdfast-bench: some keys may be left; {how}");
+                note!("holdfast-bench: some keys may be left; {how}");
                 std::process::exit(130);
             }
             stop::request(stop::INTERRUPTED);
-            eprintln!("holdfast-bench: removing the keys; press Ctrl-C again to leave them there");
+            note!("holdfast-bench: removing the keys; press Ctrl-C again to leave them there");
         })
     }
 
@@ -387,6 +385,23 @@ impl Visit {
             key = next;
         }
         remove(&mut control, self.claim_key(), Bytes::new())
+    }
+}
+
+/// The flag that most likely fixes a failed first request to one of `endpoints` members.
+fn advice(error: &str, endpoint: &Endpoint, endpoints: usize) -> &'static str {
+    if error.contains("user name is empty") {
+        "the cluster requires --user"
+    } else if error.contains("CertificateRequired") {
+        "the cluster requires --cert and --key"
+    } else if error.contains("UnknownIssuer") {
+        "--cacert names the cluster's CA"
+    } else if endpoint.tls.is_none() {
+        "check --endpoints; if the cluster uses TLS, write https://"
+    } else if endpoints > 1 {
+        "to measure without it, leave it out of --endpoints"
+    } else {
+        "check --endpoints"
     }
 }
 

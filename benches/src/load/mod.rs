@@ -21,6 +21,7 @@ use tokio::runtime::Builder;
 
 use crate::cli::{self, reject_if};
 use crate::cluster::{self, ConnectionArgs};
+use crate::console;
 use crate::latency::Latency;
 use crate::load::drive::{Link, Schedule, Signals};
 use crate::load::watch::Watched;
@@ -37,13 +38,13 @@ pub(crate) struct Args {
     #[arg(long, value_name = "SECONDS", value_parser = cli::seconds)]
     warm_up: Option<Duration>,
     /// Load generator threads (default: half of the cores, at most 4)
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = cli::at_least::<usize>(1))]
     threads: Option<usize>,
     /// Watch streams, in watch workloads
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = cli::at_least::<usize>(1))]
     streams: Option<usize>,
     /// Watchers on all streams together, in watch workloads
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = cli::at_least::<usize>(1))]
     watchers: Option<usize>,
     /// Use ConfigMaps through the Kubernetes API of an empty node, whose HTTP URL is in --endpoints. Supports create,
     /// update, get, list-10000, watch-streams and fill
@@ -65,16 +66,16 @@ pub(crate) struct PlanArgs {
     #[arg(long, value_parser = cli::seconds)]
     seconds: Option<Duration>,
     /// Number of distinct keys or leases
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1 << 32))]
     keys: Option<u64>,
     /// Size of each value
     #[arg(long, value_name = "BYTES")]
     value_size: Option<usize>,
     /// Number of connections
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = cli::at_least::<usize>(1))]
     connections: Option<usize>,
     /// Concurrent requests per connection, or the number of writers in watch workloads
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = cli::at_least::<usize>(1))]
     in_flight: Option<usize>,
 }
 
@@ -338,7 +339,18 @@ impl Plan {
         if let Some(rate) = args.rate {
             self.rate = (rate > 0.0).then_some(rate);
         }
-        Ok(())
+        let clients = self.connections * self.in_flight;
+        reject_if(
+            self.work == Work::Update && self.keys < clients as u64,
+            format!(
+                "--keys must be at least {clients}, one for each of --connections times --in-flight"
+            ),
+        )?;
+        let scheduled = self.rate.map(|rate| rate * self.duration.as_secs_f64());
+        reject_if(
+            scheduled.is_some_and(|operations| operations < 1.0),
+            "--rate and --seconds schedule less than one operation",
+        )
     }
 
     /// Shortens the run to a second, with fewer keys and watchers: enough to see that it works.
@@ -463,8 +475,7 @@ pub(crate) fn main(args: &Args) -> Result<()> {
     plan.is_api = args.api;
     plan.adjust(&args.plan)?;
     let outcome = run(&plan)?;
-    println!("{}", serde_json::to_string_pretty(&outcome)?);
-    Ok(())
+    console::print(serde_json::to_string_pretty(&outcome)?)
 }
 
 fn set<T>(place: &mut T, given: Option<T>) {

@@ -12,6 +12,7 @@ use rand::rngs::SmallRng;
 use serde::Serialize;
 
 use crate::cli::{self, Invocation};
+use crate::console::note;
 use crate::latency::Latency;
 use crate::load::flow::{self, Flow, Flowed, Make};
 use crate::load::unary::{self, PUT};
@@ -26,7 +27,7 @@ pub(crate) struct Args {
     /// MiB of data, in values of 4 KiB, that the cluster holds before the member joins
     #[arg(long, value_name = "N", default_value = "1024", value_parser = cli::at_least::<u64>(1))]
     mib: u64,
-    /// How long puts continue; the new member must catch up within this time
+    /// How long puts continue after the member is added; allow more than it needs to catch up
     #[arg(long, default_value = "90", value_parser = cli::seconds)]
     seconds: Duration,
     #[command(flatten)]
@@ -121,8 +122,10 @@ fn catch_up(cluster: &mut Cluster, kind: Kind, mib: u64, limit: Duration) -> Res
         prefix: Work::Fill.prefix(),
         ..Plan::new(Work::Fill, vec![endpoint])
     };
-    eprintln!("holdfast-bench: filling {} with {mib} MiB", kind.name());
+    note!("holdfast-bench: filling {} with {mib} MiB", kind.name());
     let (fill, _) = unary::fill(&plan)?;
+    let seconds = (PAUSE + BEFORE).as_secs();
+    note!("holdfast-bench: measuring the put rate before the member joins ({seconds} s)");
     thread::sleep(PAUSE);
     let mut puts = Flow {
         endpoint,
@@ -134,7 +137,7 @@ fn catch_up(cluster: &mut Cluster, kind: Kind, mib: u64, limit: Duration) -> Res
         path: PUT,
     };
     let before = flow::run(&puts, requests, unary::check_revision, |_| Ok(()))?;
-    eprintln!(
+    note!(
         "holdfast-bench: {:.0} puts a second; a member joins",
         before.per_second
     );
@@ -161,7 +164,7 @@ fn catch_up(cluster: &mut Cluster, kind: Kind, mib: u64, limit: Duration) -> Res
             let answer: Result<MemberPromoteResponse> = cluster.call(leader, path, &request);
             if answer.is_ok() {
                 promoted = Some(begin.elapsed());
-                eprintln!(
+                note!(
                     "holdfast-bench: it votes after {:.1} s",
                     begin.elapsed().as_secs_f64()
                 );

@@ -106,7 +106,9 @@ struct Point {
     is_limited: bool,
     /// CPU of the server for each delivery.
     cpu_us: Option<f64>,
-    /// Latency of deliveries, with puts at a fixed rate.
+    /// Puts per second in the latency run: `--rate`, unless `--limit` allows fewer.
+    latency_rate: f64,
+    /// Latency of deliveries, with puts at that rate.
     latency: Latency,
 }
 
@@ -214,6 +216,7 @@ impl Scope {
             per_second: free.per_second,
             is_limited: limit.is_some_and(|limit| puts > 0.9 * limit),
             cpu_us: free.server_cpu_us,
+            latency_rate: rate,
             latency: paced.latency,
         })
     }
@@ -267,6 +270,18 @@ impl Scope {
                 if kept_up { ", with which the cluster kept up" } else { "" }
             ));
         }
+        for (pattern, watchers) in self.points() {
+            if let Some(puts) = self
+                .puts(pattern, watchers)
+                .filter(|puts| *puts < self.rate)
+            {
+                report.say(format!(
+                    "With {watchers} {}, --limit lowered the latency run to {} puts per second.",
+                    pattern.rows(),
+                    report::number(puts)
+                ));
+            }
+        }
         for pattern in &self.patterns {
             let points = points
                 .iter()
@@ -281,7 +296,7 @@ impl Scope {
     }
 }
 
-const COLUMNS: &[&str] = &["events/s", "p50 ms", "p99 ms", "us"];
+const COLUMNS: &[&str] = &["events/s", "p50 ms", "p99 ms", "CPU us/event"];
 
 /// Adds the table of a pattern. Without the server's process, its CPU is not known, and has no column.
 fn show_pattern(report: &mut Report, pattern: Pattern, points: &[&Point]) -> Vec<Found> {
@@ -343,6 +358,7 @@ mod tests {
             per_second: 1_000.0 * watchers as f64,
             is_limited: false,
             cpu_us: None,
+            latency_rate: 100.0,
             latency: Latency {
                 p99_us: 2_000.0,
                 ..Latency::default()

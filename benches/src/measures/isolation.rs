@@ -14,6 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep_until, timeout};
 
 use crate::cli::{self, Invocation};
+use crate::console::note;
 use crate::load::flow::{self, Flow, Make};
 use crate::load::unary::{self, RANGE};
 use crate::process::Usage;
@@ -96,7 +97,7 @@ pub(crate) fn main(args: &Args, invocation: &Invocation) -> Result<()> {
         if !is_selected && name != BASELINE {
             continue;
         }
-        eprintln!("{name}: {help}");
+        note!("{name}: {help}");
         let row = side.run(&path, &flags, |server: &mut Server| {
             let target = Target {
                 etcd: server.endpoint(),

@@ -7,6 +7,7 @@ use clap::ArgGroup;
 
 use crate::cli::{SERVERS_HEADING, reject_if};
 use crate::cluster::{ConnectionArgs, Cost, SafetyArgs, Visit};
+use crate::console::note;
 use crate::report::BaselineArgs;
 use crate::servers::{
     Cluster, Conditions, Folder, Kind, Server, Side, Sides, SidesArgs, member_count,
@@ -196,7 +197,7 @@ impl Progress {
         }
         let left = (self.each * (self.runs - self.begun)).as_secs();
         self.begun += 1;
-        eprintln!(
+        note!(
             "[{}/{}, {} min {} s left] {words}",
             self.begun,
             self.runs,

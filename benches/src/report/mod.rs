@@ -13,6 +13,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::cli::{Invocation, OUTPUT_HEADING};
+use crate::console;
 use crate::servers::Conditions;
 
 use before::{BEFORE, Before, NOW};
@@ -24,7 +25,7 @@ pub(crate) use table::{Found, Layout, Table, count, number, servers};
 #[command(next_help_heading = OUTPUT_HEADING)]
 pub(crate) struct OutputArgs {
     /// Write all results as JSON; with -, print JSON instead of tables
-    #[arg(long, value_name = "FILE", value_parser = output_file)]
+    #[arg(long, value_name = "FILE", value_parser = output_file_or_stdout)]
     json: Option<String>,
     /// Write the report as a self-contained HTML page
     #[arg(long, value_name = "FILE", value_parser = output_file)]
@@ -34,9 +35,19 @@ pub(crate) struct OutputArgs {
     markdown: Option<String>,
 }
 
-/// Checks that the file's directory exists, so that a long run does not fail at its end.
+fn output_file_or_stdout(file: &str) -> Result<String, &'static str> {
+    match file {
+        "-" => Ok(file.to_owned()),
+        _ => output_file(file),
+    }
+}
+
+/// Checks the path now, so that a long run does not fail at its end.
 pub(crate) fn output_file(file: &str) -> Result<String, &'static str> {
-    match Path::new(file).parent() {
+    let path = Path::new(file);
+    match path.parent() {
+        _ if file == "-" => Err("this option cannot write to standard output"),
+        _ if path.is_dir() => Err("it is a directory"),
         Some(parent) if parent.as_os_str().is_empty() || parent.is_dir() => Ok(file.to_owned()),
         _ => Err("its directory does not exist"),
     }
@@ -165,9 +176,9 @@ impl Report {
         }))?;
         let is_json_printed = output.json.as_deref() == Some("-");
         if is_json_printed {
-            println!("{json}");
+            console::print(&json)?;
         } else if self.fault.is_none() || parts.iter().any(|part| matches!(part, Part::Table(_))) {
-            println!("{}", self.render(Table::to_text));
+            console::print(self.render(Table::to_text))?;
         }
         let page = page::page(self.fault.as_deref(), &self.conditions.line(), &self.parts);
         let files = [

@@ -16,6 +16,7 @@ use anyhow::{Context, Result};
 use rustix::process::{Pid, test_kill_process};
 
 use crate::cli::{SERVERS_HEADING, reject_if};
+use crate::console::note;
 use crate::stop;
 use crate::wire::Endpoint;
 
@@ -154,7 +155,7 @@ impl Sides {
             conditions.has_tls = true;
         }
         if conditions.file_system == "tmpfs" {
-            eprintln!(
+            note!(
                 "holdfast-bench: {} is in memory, so syncs cost nothing; --data-dir names another",
                 folder.path.display()
             );
@@ -214,7 +215,7 @@ fn remove_on_signals(folder: PathBuf) -> Result<()> {
     stop::on_signals(move || {
         // The server may still write: what it leaves, the next comparison removes.
         let _ = fs::remove_dir_all(&folder);
-        eprintln!("holdfast-bench: interrupted");
+        note!("holdfast-bench: interrupted");
         std::process::exit(130);
     })
 }

@@ -15,6 +15,7 @@ use rustix::process::Signal;
 use serde::Serialize;
 
 use crate::cli::{self, Invocation, reject_if};
+use crate::console::note;
 use crate::load::{self, Outcome, Plan, Work};
 use crate::report::{Found, Layout, OutputArgs, Report, number};
 use crate::servers::{
@@ -30,9 +31,9 @@ use contest::{BULK, Contest, PUT_LONE_FOLLOWER};
 pub(crate) struct Args {
     /// Members per cluster, 1 or 3
     #[arg(long, value_name = "N", default_value = "1", value_parser = member_count)]
-    nodes: usize,
+    members: usize,
     /// Compare Holdfast's Kubernetes API with its own etcd port instead, using ConfigMaps of 1 KiB
-    #[arg(long, conflicts_with_all = ["nodes", "tls", "auth", "servers"])]
+    #[arg(long, conflicts_with_all = ["members", "tls", "auth", "servers"])]
     api: bool,
     /// Clients connect with mutual TLS
     #[arg(long)]
@@ -63,7 +64,7 @@ fn workload_help() -> String {
         let names = contest.works().into_iter().map(|(name, _)| name);
         names.collect::<Vec<_>>().join(", ")
     });
-    format!("Workloads:\n  --nodes 1: {node}\n  --nodes 3: {cluster}\n  --api: {api}")
+    format!("Workloads:\n  --members 1: {node}\n  --members 3: {cluster}\n  --api: {api}")
 }
 
 /// Time that memory gets to settle after the last write.
@@ -114,7 +115,7 @@ struct Scope {
 
 impl Scope {
     fn of(args: &Args) -> Result<Scope> {
-        let contest = match args.nodes {
+        let contest = match args.members {
             _ if args.api => Contest::Api,
             MEMBERS => Contest::Cluster,
             _ => Contest::Node,
@@ -227,7 +228,7 @@ pub(crate) fn main(args: &Args, invocation: &Invocation) -> Result<()> {
         conditions,
     } = Sides::of(&args.sides, scope.contest.servers(), args.tls)?;
     let jobs = scope.jobs(&servers);
-    eprintln!(
+    note!(
         "holdfast-bench: {} runs, about {} s; data in {}",
         jobs.len(),
         jobs.iter().map(|job| scope.estimate(job.work)).sum::<u64>(),
@@ -238,7 +239,7 @@ pub(crate) fn main(args: &Args, invocation: &Invocation) -> Result<()> {
     for job in &jobs {
         let run = run(&scope, job, &folder.path.join("server"))
             .with_context(|| format!("{} on {}", job.name, job.side.kind.name()))?;
-        eprintln!(
+        note!(
             "[{}/{}, {} s] {}",
             runs.len() + 1,
             jobs.len(),

@@ -13,6 +13,7 @@ use super::api::{Api, Call};
 use super::objects::{Calls, costs};
 use super::plane::{Plane, Setup, SetupArgs};
 use crate::cli::{self, Invocation};
+use crate::console::note;
 use crate::report::{Found, Layout, OutputArgs, Report};
 use crate::servers::Certificates;
 use crate::wire::{self, Endpoint};
@@ -49,7 +50,7 @@ pub(crate) fn main(args: &Args, invocation: &Invocation) -> Result<()> {
     let mut found = Vec::new();
     for server in args.setup.servers() {
         let mut note = |row: &str, value: f64| {
-            eprintln!("{server}: {row}: {value:.2}");
+            note!("{server}: {row}: {value:.2}");
             found.push(Found::one(row, server, value));
         };
         setup.run(server, |plane| {

@@ -12,6 +12,7 @@ use anyhow::{Context, Result, bail};
 use serde::Serialize;
 
 use crate::cli::{self, Invocation};
+use crate::console::note;
 use crate::report::{Found, Layout, OutputArgs, Report, Table, count};
 
 use plane::{Plane, Setup, SetupArgs};
@@ -105,13 +106,13 @@ pub(crate) fn main(args: &Args, invocation: &Invocation) -> Result<()> {
             names.reverse();
         }
         for server in names {
-            eprintln!(
+            note!(
                 "[{round}/{rounds}] {server}: starting it, and {} nodes",
                 size.nodes
             );
             let run = setup.run(server, |plane| size.measure(round, server, plane));
             let run = run.with_context(|| format!("a control plane on {server}"))?;
-            eprintln!("[{round}/{rounds}] {}", run.words());
+            note!("[{round}/{rounds}] {}", run.words());
             runs.push(run);
         }
     }
@@ -156,7 +157,7 @@ impl Size {
     fn measure(&self, round: usize, server: &'static str, plane: &mut Plane) -> Result<Run> {
         plane.add_nodes(self.nodes)?;
         plane.rest(REST)?;
-        eprintln!(
+        note!(
             "  {} nodes are ready: creating the Deployments",
             count(self.nodes.into())
         );
@@ -211,7 +212,7 @@ impl Size {
                 );
             }
             if told.elapsed() > NEWS {
-                eprintln!("  {}", state());
+                note!("  {}", state());
                 told = Instant::now();
             }
         }

@@ -12,6 +12,7 @@ use super::api::{self, Call, DEPLOYMENTS};
 use super::plane::{Plane, Setup, SetupArgs};
 use super::{HOLDFAST, SERVERS};
 use crate::cli::{self, Invocation, reject_if};
+use crate::console::note;
 use crate::report::{Found, Layout, OutputArgs, Report};
 use crate::servers::Server;
 
@@ -56,7 +57,7 @@ pub(crate) fn main(args: &Args, invocation: &Invocation) -> Result<()> {
     let mut found = Vec::new();
     for server in names {
         let mut note = |row: &str, value: f64| {
-            eprintln!("{server}: {row}: {value:.1}");
+            note!("{server}: {row}: {value:.1}");
             found.push(Found::one(row, server, value));
         };
         setup.run(server, |plane| {

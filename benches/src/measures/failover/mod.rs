@@ -12,6 +12,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::cli::{self, Invocation, reject_if};
+use crate::console::note;
 use crate::process::Usage;
 use crate::report::{Found, Layout, OutputArgs, Report, Table};
 use crate::servers::{Cluster, Kind, Sides, SidesArgs};
@@ -178,9 +179,12 @@ fn fail_over(
             gap_ms: milliseconds(gap),
             healthy_again_ms: milliseconds(begin.elapsed()),
         };
-        eprintln!(
+        note!(
             "[{number}/{tries}] {} on {} (process {pid}): {:.0} ms without a put, healthy {:.0} ms after its return",
-            one.event, one.server, one.gap_ms, one.healthy_again_ms
+            one.event,
+            one.server,
+            one.gap_ms,
+            one.healthy_again_ms
         );
         all.push(one);
     }
@@ -203,7 +207,7 @@ fn rest(cluster: &mut Cluster, kind: Kind) -> Result<Idle> {
     let percent = before.iter().zip(&after);
     let percent = percent.map(|(from, to)| 100.0 * (to.cpu_seconds - from.cpu_seconds) / seconds);
     let percent: Vec<_> = percent.collect();
-    eprintln!("idle {}: {percent:.2?} % of a core", kind.name());
+    note!("idle {}: {percent:.2?} % of a core", kind.name());
     Ok(Idle {
         server: kind.name(),
         percent,

@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use crate::cli::{self, reject_if};
+use crate::console::{self, note};
 use crate::report;
 use crate::servers::{Folder, Kind, Server, ServerArgs, Side};
 
@@ -128,7 +129,7 @@ pub(crate) fn main(args: &Args) -> Result<()> {
             arguments.push("--quota-backend-bytes=-1".to_owned());
             arguments.push(format!("--memory-budget={}", settings.budget));
         }
-        eprintln!("holdfast-bench: {part} on {}", kind.name());
+        note!("holdfast-bench: {part} on {}", kind.name());
         let outcome = side.run(&folder, &arguments, |server: &mut Server| match selected {
             Part::Count => parts::count(&settings, server),
             Part::Hash => parts::hash(&settings, server),
@@ -140,7 +141,7 @@ pub(crate) fn main(args: &Args) -> Result<()> {
             Part::Steady => parts::steady(&settings, server, &folder),
         });
         let outcome = outcome.with_context(|| format!("part {part}"))?;
-        println!("{part}: {}", serde_json::to_string_pretty(&outcome)?);
+        console::print(format_args!("{:#}", json!({ &part: outcome })))?;
         report.insert(part, outcome);
     }
     if let Some(file) = &args.json {
