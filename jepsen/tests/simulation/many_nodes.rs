@@ -148,8 +148,9 @@ fn a_slow_network_causes_no_election() {
 
 #[test]
 #[ignore = "make test-long PARTS=seeds"]
-fn an_hour_of_a_slow_network_causes_no_election() {
-    endure_a_slow_network(Duration::from_secs(3_600));
+fn ten_minutes_of_a_slow_network_cause_no_election() {
+    // The checkers take quadratic time in the length of a run.
+    endure_a_slow_network(Duration::from_secs(600));
 }
 
 #[test]
