@@ -12,7 +12,6 @@ watch=random::every_watcher
 # name, test target, test, a regular expression for the failure. (Members that forget their votes are quarantined by the others.)
 mutants="
 skip-fsync            simulation $node    was visible before|This part was synced
-left-unsynced         simulation $node    was visible before
 purge-before-flush    simulation $node    the log begins after entry
 vote-forgotten        simulation $cluster voted for .* and started again|went back from term|has two leaders|only 0 members of [0-2] accept writes
 ack-before-sync       simulation $cluster acknowledged .* and started again

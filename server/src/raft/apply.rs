@@ -6,8 +6,6 @@ use std::io;
 use std::sync::Arc;
 
 use store::leases::LeaseChange;
-use store::log::{Log, LogError};
-use store::mutant;
 use store::snapshot::Received;
 use store::{Auth, Entry, Machine, SnapshotName, StateEngine, StoreError};
 use tokio::sync::oneshot;
@@ -19,17 +17,12 @@ use crate::node::CallError;
 
 type Done = oneshot::Sender<Result<(), io::Error>>;
 
-/// Resolves when a job has ended.
-pub(super) type Ended = oneshot::Receiver<Result<(), io::Error>>;
-
 /// What the apply worker is asked to do.
 pub enum Job {
     /// Apply committed entries.
     Apply {
         /// In log order.
         entries: Vec<Entry>,
-        /// The log that is to sync them first, if that was left to the worker.
-        log: Option<Log>,
         /// Told when they are applied.
         done: Done,
     },
@@ -73,20 +66,9 @@ pub struct Jobs {
 impl Jobs {
     /// Asks for a job and waits for its end.
     pub(super) async fn run(&self, job: impl FnOnce(Done) -> Job) -> Result<(), io::Error> {
-        Self::end_of(self.start(job)?).await
-    }
-
-    /// Asks for a job.
-    pub(super) fn start(&self, job: impl FnOnce(Done) -> Job) -> Result<Ended, io::Error> {
         let (done, ended) = oneshot::channel();
-        match self.queue.push(job(done)) {
-            Ok(()) => Ok(ended),
-            Err(_) => Err(io::Error::other("the apply worker ended")),
-        }
-    }
-
-    /// Waits for the end of a job.
-    pub(super) async fn end_of(ended: Ended) -> Result<(), io::Error> {
+        // A rejected job is dropped, which closes the channel.
+        drop(self.queue.push(job(done)));
         ended
             .await
             .unwrap_or_else(|_| Err(io::Error::other("the apply worker ended")))
@@ -151,17 +133,6 @@ impl ApplyWorker {
             },
             Jobs { queue },
         )
-    }
-
-    /// Syncs what was left to this worker.
-    fn sync(&self, log: Option<Log>, entries: &[Entry]) -> Result<(), LogError> {
-        if let (Some(log), Some(last)) = (log, entries.last())
-            && !mutant::is_on("left-unsynced")
-        {
-            log.make_durable(last.id.index)?;
-            self.core.committed_by_apply();
-        }
-        Ok(())
     }
 
     fn apply(&mut self, entries: &[Entry]) -> Result<(), StoreError> {
@@ -277,12 +248,7 @@ impl ApplyWorker {
 
     fn run(&mut self, job: Job) {
         match job {
-            Job::Apply { entries, log, done } => {
-                if let Err(error) = self.sync(log, &entries) {
-                    // The callback of the failed write has stopped the node.
-                    let _ = done.send(Err(io::Error::other(error)));
-                    return;
-                }
+            Job::Apply { entries, done } => {
                 let result = self.apply(&entries);
                 self.ended(done, result);
             }

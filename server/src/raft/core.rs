@@ -11,7 +11,7 @@ use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 use proto::peer::ForwardRequest;
 use proto::peer::forward_reply::Outcome;
-use store::{Answered, LogId, Membership, Reader, StateEngine, StoreError, StoredMembership};
+use store::{Answered, LogId, Reader, StateEngine, StoreError, StoredMembership};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::connectivity::Connectivity;
@@ -65,8 +65,6 @@ pub struct Core {
     pub(super) leader_waker: AtomicWaker,
     /// Woken when the local log has synced more; apply waits here.
     pub(crate) synced_waker: AtomicWaker,
-    /// The newest entry whose sync was left to the apply worker.
-    left_to_apply: AtomicU64,
     term: Arc<AtomicU64>,
     /// The leader by the newest vote; 0 if none is known.
     leader: AtomicU64,
@@ -157,7 +155,6 @@ impl Core {
             applied_waker: AtomicWaker::new(),
             leader_waker: AtomicWaker::new(),
             synced_waker: AtomicWaker::new(),
-            left_to_apply: AtomicU64::new(0),
             term: parts.term,
             leader: AtomicU64::new(0),
             is_cut_off: AtomicBool::new(false),
@@ -298,37 +295,6 @@ impl Core {
         self.applied.lock().clone()
     }
 
-    /// Whether this member is the only one in its cluster, learners included. False until entry `since` is applied.
-    pub(crate) fn is_everybody(&self, since: u64) -> bool {
-        let applied = self.applied.lock();
-        let (Some(at), Membership { voters, members }) = (applied.0, &applied.1.membership) else {
-            return false;
-        };
-        let is_alone = |set: &BTreeSet<u64>| set.len() == 1 && set.contains(&self.member_id);
-        at.index >= since && voters.len() == 1 && voters.iter().all(is_alone) && is_alone(members)
-    }
-
-    /// The newest entry whose sync was left to the apply worker.
-    pub(crate) fn left_to_apply(&self) -> u64 {
-        self.left_to_apply.load(Ordering::Acquire)
-    }
-
-    /// The newest entry that may have been acknowledged, if consensus takes all up to `index` for committed.
-    ///
-    /// An entry that was left to the apply worker is always the newest one, and is not acknowledged before it is
-    /// applied. So reads need not wait for its sync.
-    pub(super) fn acknowledged_up_to(&self, index: u64) -> u64 {
-        if index > self.applied_index() && index == self.left_to_apply() {
-            index - 1
-        } else {
-            index
-        }
-    }
-
-    pub(crate) fn leave_to_apply(&self, index: u64) {
-        self.left_to_apply.store(index, Ordering::Release);
-    }
-
     pub(crate) fn applied_index(&self) -> u64 {
         self.applied_index.load(Ordering::Acquire)
     }
@@ -380,14 +346,6 @@ impl Core {
         {
             pending.committed = Some(now);
             self.proposals.applying();
-        }
-    }
-
-    /// Notes that the entry that was left to the apply worker is committed. No other entry is pending then.
-    pub(crate) fn committed_by_apply(&self) {
-        let first = self.pending.lock().keys().next().copied();
-        if let Some(first) = first {
-            self.committed(first);
         }
     }
 

@@ -143,7 +143,6 @@ pub(super) async fn look_after<R: AsyncRuntime>(driver: Arc<Driver<R>>) {
             let metrics = receiver.borrow_watched();
             metrics.snapshot
         };
-        // Do not use openraft's `last_applied`: it may be one job ahead, and a flush would not contain that job yet.
         let applied = driver.core.applied_index();
         let flushed = snapshot.map_or(0, |id| id.index);
         // One flush at a time: the next one starts when the last one is done. None on a full disk: it would fail, and
@@ -332,7 +331,7 @@ impl<R: AsyncRuntime> Control for Driver<R> {
             committed_index: self
                 .log
                 .committed()
-                .map_or(0, |id| self.core.acknowledged_up_to(id.index))
+                .map_or(0, |id| id.index)
                 .max(applied_index),
             applied_index,
             leader_changes: self.leader_changes.load(Ordering::Relaxed),

@@ -71,8 +71,6 @@ pub(crate) struct Proposals {
     /// Entries and commands that were proposed and have no outcome here yet.
     open_entries: AtomicUsize,
     open_commands: AtomicUsize,
-    /// The newest entry has commands of other members.
-    carries_others: AtomicBool,
     /// Entries of this member's commands that are committed and not applied here yet.
     applying: AtomicUsize,
     /// At the last look, commands were waiting for such entries to be applied.
@@ -355,14 +353,6 @@ impl Proposals {
         }
     }
 
-    /// Whether exactly one command is on its way, from this member, and nothing else is or waits.
-    pub(crate) fn is_lone(&self) -> bool {
-        !self.carries_others.load(Ordering::Relaxed)
-            && self.open_entries.load(Ordering::SeqCst) == 1
-            && self.open_commands.load(Ordering::Relaxed) == 1
-            && self.queue.lock().amount() == Amount::Nothing
-    }
-
     /// A batch has left for the log, here or on the leader.
     pub(crate) fn took_off(&self) {
         self.in_flight.fetch_add(1, Ordering::SeqCst);
@@ -526,8 +516,6 @@ pub(super) async fn run<R: AsyncRuntime>(
                 for forwarded in &forwarded {
                     encoded.extend_from_slice(&forwarded.commands);
                 }
-                let carries_others = &core.proposals.carries_others;
-                carries_others.store(!forwarded.is_empty(), Ordering::Relaxed);
                 core.proposals.took_off();
                 if count == 0 {
                     core.proposals.opened(0);
@@ -591,11 +579,8 @@ impl<T> Drop for Responder<T> {
 impl<R: AsyncRuntime, T: OptionalSend + 'static> openraft::raft::responder::Responder<Types<R>, T>
     for Responder<T>
 {
-    fn on_commit(&mut self, id: RaftLogId) {
-        // An entry that was left to the apply worker is not synced yet.
-        if let Some(first) = self.first
-            && id.index != self.core.left_to_apply()
-        {
+    fn on_commit(&mut self, _: RaftLogId) {
+        if let Some(first) = self.first {
             self.core.committed(first);
         }
         self.landed(Outcome::Committed);
@@ -739,13 +724,7 @@ mod tests {
 
         propose(1);
         expect(1, next().expect("nothing is ahead of a lone command"));
-        let proposals = &core.proposals;
-        assert!(proposals.is_lone());
-        proposals.carries_others.store(true, Ordering::Relaxed);
-        assert!(!proposals.is_lone(), "another member's went with it");
-        proposals.carries_others.store(false, Ordering::Relaxed);
         propose(1);
-        assert!(!proposals.is_lone(), "another waits");
         expect(2, next().expect("nobody knows when that one is committed"));
         core.committed(1);
         propose(1);

@@ -14,7 +14,7 @@ use store::{Entry, Payload, SnapshotName, StateEngine, StoreError};
 use tokio::sync::oneshot;
 
 use super::Core;
-use super::apply::{Ended, Job, Jobs, Source};
+use super::apply::{Job, Jobs, Source};
 use super::flush::Flushes;
 use super::holds::Hold;
 use super::types::{
@@ -79,8 +79,6 @@ pub struct StateMachine {
     /// Entries are applied only once this log has synced them, so that the state on disk is never
     /// ahead of the log. openraft's storage suite applies entries it never logged: none there.
     log: Option<Log>,
-    /// Resolves when the last job ends, if nobody has waited for that yet.
-    under_way: Option<Ended>,
 }
 
 /// Makes a snapshot: flushes the state, and names what is durable then.
@@ -97,22 +95,15 @@ impl StateMachine {
             jobs,
             flushes,
             log,
-            under_way: None,
         }
     }
 
-    /// Has entries applied, in order.
-    ///
-    /// This does not wait for commands to be applied: the worker answers their callers. So consensus may take them for
-    /// applied one job early, and is not woken for each. Other entries are waited for: consensus relies on them.
-    async fn apply_now(&mut self, entries: Vec<Entry>) -> Result<(), io::Error> {
+    /// Waits until the entries are synced to the local log, then applies them in order.
+    async fn apply_now(&self, entries: Vec<Entry>) -> Result<(), io::Error> {
         let Some(last) = entries.last().map(|entry| entry.id.index) else {
             return Ok(());
         };
-        let is_left = (1..=self.core.left_to_apply()).contains(&last);
-        if let Some(log) = &self.log
-            && !is_left
-        {
+        if let Some(log) = &self.log {
             std::future::poll_fn(|context| {
                 self.core.synced_waker.register(context.waker());
                 if log.synced_index().is_some_and(|synced| synced >= last) {
@@ -123,25 +114,7 @@ impl StateMachine {
             })
             .await;
         }
-        let are_commands = entries
-            .iter()
-            .all(|entry| matches!(entry.payload, Payload::Commands(_)));
-        self.finish().await?;
-        let log = self.log.as_ref().filter(|_| is_left).cloned();
-        let ended = self.jobs.start(|done| Job::Apply { entries, log, done })?;
-        self.under_way = Some(ended);
-        if !are_commands {
-            self.finish().await?;
-        }
-        Ok(())
-    }
-
-    /// Waits until what is under way is applied.
-    async fn finish(&mut self) -> Result<(), io::Error> {
-        match self.under_way.take() {
-            Some(ended) => Jobs::end_of(ended).await,
-            None => Ok(()),
-        }
+        self.jobs.run(|done| Job::Apply { entries, done }).await
     }
 }
 
@@ -152,7 +125,6 @@ impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for StateMachine {
     async fn applied_state(
         &mut self,
     ) -> Result<(Option<RaftLogId>, RaftStoredMembership), io::Error> {
-        self.finish().await?;
         let (applied, membership) = self.core.applied();
         Ok((applied.map(raft_id), raft_stored_membership(&membership)))
     }

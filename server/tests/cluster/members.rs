@@ -358,8 +358,7 @@ async fn a_removed_member_can_be_switched_off_as_soon_as_its_removal_is_acknowle
     cluster.put(survivor, "key", "value").await;
 }
 
-/// A member that is alone syncs lone writes later than one in a larger cluster. While the cluster grows and shrinks
-/// under a writer, no write may be lost, be there twice, or differ between members.
+/// While the cluster grows and shrinks under a writer, no write may be lost, be duplicated, or differ between members.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn no_write_is_lost_while_a_single_member_cluster_grows_and_shrinks() {
     let folder = TempDir::new().unwrap();

@@ -1,8 +1,8 @@
 //! The raft log: segments of typed, checksummed records, one write and one sync for everything that waits.
 //!
 //! Votes, entries, truncations and purges are records of one sequence, so that their order on disk is the order of the
-//! calls, for free. [`Log`] handles change the memory at once and queue the writing; the [`Worker`], or a thread that
-//! waits for it, writes, syncs, and runs the callbacks in order. Promises:
+//! calls, for free. [`Log`] handles change the memory at once and queue the writing; the [`Worker`]
+//! writes, syncs, and runs the callbacks in order. Promises:
 //! - a callback that got `Ok` means that everything up to it survives any crash;
 //! - after a crash the log is a prefix of what was called, with at least everything that was acknowledged;
 //! - a torn end is cut and reported, anything else that does not verify stops [`Log::open`] (see `recover.rs`);
@@ -15,7 +15,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::entry::{Entry, LogId, Payload, Vote};
+use crate::entry::{Entry, LogId, Vote};
 use crate::fs::{BLOCK, WalFs};
 
 pub mod dump;
@@ -42,9 +42,6 @@ use writing::Writing;
 /// Called once a change is durable, or cannot become so. Runs on the thread that writes, so it must be quick; if the
 /// log has failed already, it runs on the caller's thread.
 pub type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
-
-/// How many bytes [`Log::append_left`] takes at most.
-pub const LITTLE: usize = 8 << 10;
 
 /// How a log is kept.
 #[derive(Clone, Debug)]
@@ -100,7 +97,6 @@ pub struct Recovered {
 #[derive(Clone)]
 pub struct Log {
     shared: Arc<Shared>,
-    writing: Arc<Mutex<Writing>>,
     _closer: Arc<Closer>,
 }
 
@@ -174,54 +170,17 @@ impl Log {
         let mut writing = Writing::new(Arc::clone(&shared), options, found.active, standing);
         // Marks everything recovered as synced. This also shows early whether the disk takes writes.
         writing.mark_opened()?;
-        let writing = Arc::new(Mutex::new(writing));
-        let worker = Worker::new(Arc::clone(&shared), Arc::clone(&writing), quiet);
+        let worker = Worker::new(Arc::clone(&shared), writing, quiet);
         let log = Self {
             _closer: Arc::new(Closer(Arc::clone(&shared))),
             shared,
-            writing,
         };
         Ok((log, worker, recovered))
     }
 
     /// Appends entries, which must follow the last one. They can be read on return.
     pub fn append(&self, entries: Vec<Entry>, done: Done) {
-        if self.push(entries, done) {
-            self.shared.queued.notify_one();
-        }
-    }
-
-    /// Appends entries as [`Log::append`] does, but leaves the writing to a thread that is about to call
-    /// [`Log::make_durable`], and would otherwise sleep until the worker is done. If no thread does, the worker writes
-    /// the entries after a while.
-    ///
-    /// Gives them back if they are more than one entry of a few commands (see [`LITTLE`]), or if anything else waits.
-    pub fn append_left(&self, entries: Vec<Entry>, done: Done) -> Result<(), Vec<Entry>> {
-        let is_little = matches!(
-            &entries[..],
-            [Entry { payload: Payload::Commands(commands), .. }] if commands.len() <= LITTLE
-        );
-        let has_room = || {
-            let writing = self.writing.try_lock();
-            writing.is_some_and(|writing| writing.has_room_for_little())
-        };
-        let is_idle = || {
-            let state = self.shared.state.lock();
-            state.queue.is_empty() && state.failure.is_none() && !state.is_closed
-        };
-        if !(is_little && has_room() && is_idle()) {
-            return Err(entries);
-        }
-        // A worker that sleeps without a time limit would never write the entries: wake it.
-        if self.push(entries, done) && self.shared.state.lock().is_worker_parked {
-            self.shared.queued.notify_one();
-        }
-        Ok(())
-    }
-
-    /// Queues an append; returns whether it is in the queue.
-    fn push(&self, entries: Vec<Entry>, done: Done) -> bool {
-        self.enqueue(done, |state, done| {
+        self.change(done, |state, done| {
             for entry in &entries {
                 if let Err(error) = state.index.append(entry.id, index::Place::UNWRITTEN) {
                     return Err((error, done));
@@ -229,7 +188,7 @@ impl Log {
                 state.push(entry.clone());
             }
             Ok(Op::Append(entries, done))
-        })
+        });
     }
 
     /// Saves the vote.
@@ -283,27 +242,18 @@ impl Log {
         done: Done,
         change: impl FnOnce(&mut State, Done) -> Result<Op, (index::Impossible, Done)>,
     ) {
-        if self.enqueue(done, change) {
-            self.shared.queued.notify_one();
-        }
-    }
-
-    fn enqueue(
-        &self,
-        done: Done,
-        change: impl FnOnce(&mut State, Done) -> Result<Op, (index::Impossible, Done)>,
-    ) -> bool {
         let mut state = self.shared.state.lock();
         if let Some(failure) = &state.failure {
             let error = failure.to_error();
             drop(state);
             done(Err(error));
-            return false;
+            return;
         }
         match change(&mut state, done) {
             Ok(op) => {
                 state.queue.push(op);
-                true
+                drop(state);
+                self.shared.queued.notify_one();
             }
             Err((impossible, done)) => {
                 // The caller is wrong about what the log holds: to continue would only hide that.
@@ -313,7 +263,6 @@ impl Log {
                 drop(state);
                 self.shared.synced.notify_all();
                 done(Err(failure.to_error()));
-                false
             }
         }
     }
@@ -359,25 +308,6 @@ impl Log {
             self.shared.synced.wait(&mut state);
         }
         Ok(())
-    }
-
-    /// Blocks until everything up to `index` is durable, as [`Log::wait_synced`] does, but writes it itself if no other
-    /// thread does so already. What is queued behind `index` is left to the worker.
-    pub fn make_durable(&self, index: u64) -> Result<(), LogError> {
-        if self.synced_index().is_some_and(|synced| synced >= index) {
-            return Ok(());
-        }
-        let writing = self.writing.try_lock();
-        // If that needs another segment, it is left to the worker, too.
-        match writing.filter(|writing| writing.has_room_for_little()) {
-            Some(mut writing) => {
-                writing.run_up_to(index);
-            }
-            None => {
-                self.shared.queued.notify_one();
-            }
-        }
-        self.wait_synced(index)
     }
 
     /// How many bytes of durable log lie behind the entry `index`: what a restart would replay from there.

@@ -3,8 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
-
 use super::state::Shared;
 use super::writing::Writing;
 
@@ -15,7 +13,7 @@ pub(super) const QUIET: Duration = Duration::from_millis(100);
 /// by step with [`Worker::run_once`].
 pub struct Worker {
     shared: Arc<Shared>,
-    writing: Arc<Mutex<Writing>>,
+    writing: Writing,
     quiet: Duration,
 }
 
@@ -27,7 +25,7 @@ enum Wake {
 }
 
 impl Worker {
-    pub(super) fn new(shared: Arc<Shared>, writing: Arc<Mutex<Writing>>, quiet: Duration) -> Self {
+    pub(super) fn new(shared: Arc<Shared>, writing: Writing, quiet: Duration) -> Self {
         Self {
             shared,
             writing,
@@ -40,7 +38,7 @@ impl Worker {
     /// While the disk has no space for the next segment, queued changes wait, and
     /// [`Log::is_starved`](super::Log::is_starved) is true.
     pub fn run(mut self) {
-        self.writing.lock().wait_for_space();
+        self.writing.wait_for_space();
         let shared = Arc::clone(&self.shared);
         // Set before the thread runs: otherwise the first batch would wait until a whole segment is made here.
         self.shared.keeper.set_thread(true);
@@ -109,13 +107,13 @@ impl Worker {
     /// Writes and syncs everything queued, runs the callbacks, and returns how many there were; 0 if nothing was
     /// queued. After a failure every callback gets the error.
     pub fn run_once(&mut self) -> usize {
-        self.writing.lock().run_once()
+        self.writing.run_once()
     }
 
     /// Writes what has no sync of its own: the committed id, and a header that marks everything before it as synced.
     /// From then on damage to it can be told from a torn tail. [`Worker::run`] does this when the log is quiet or
     /// closed. Does nothing if nothing is new, or after a failure.
     pub fn mark(&mut self) {
-        self.writing.lock().mark();
+        self.writing.mark();
     }
 }

@@ -1,6 +1,4 @@
 //! The writing: everything queued becomes one buffer, one write and one sync, then the callbacks in order.
-//!
-//! The thread that holds the lock writes: the worker, or a thread that waits for the sync and would only sleep.
 
 use std::io;
 use std::sync::Arc;
@@ -9,7 +7,7 @@ use super::frame::{HEAD, Kind, MAX_PAYLOAD, Writer};
 use super::index::Place;
 use super::segment::{self, Blank, FORMAT, Header, Standing};
 use super::state::{Failure, Op, Segment, Shared};
-use super::{LITTLE, LogError, LogOptions};
+use super::{LogError, LogOptions};
 use crate::entry::{Entry, LogId, Payload};
 use crate::fs::WalFile;
 use crate::mutant;
@@ -108,42 +106,17 @@ impl Writing {
         self.waits_for_space = true;
     }
 
-    /// Whether [`LITTLE`] bytes can be written without another segment.
-    pub(super) fn has_room_for_little(&self) -> bool {
-        // The entry itself, the room that the node reserves, and the frames around the entry.
-        let little = (LITTLE + 2 * RESERVE) as u64;
-        self.segment.end > 0 && self.segment.end + little <= self.segment.size
-    }
-
     /// Writes and syncs everything queued, runs the callbacks, and returns how many there were; 0 if nothing was
     /// queued. After a failure every callback gets the error.
     pub(super) fn run_once(&mut self) -> usize {
-        self.run_up_to(u64::MAX)
-    }
-
-    /// As [`Writing::run_once`], but takes nothing that is queued behind the entry `index`.
-    pub(super) fn run_up_to(&mut self, index: u64) -> usize {
         let committed = {
             let mut state = self.shared.state.lock();
-            let holds = |op: &Op| match op {
-                Op::Append(entries, _) => entries.last().is_some_and(|last| last.id.index >= index),
-                _ => false,
-            };
-            match state.queue.iter().position(holds) {
-                Some(last) if last + 1 < state.queue.len() => {
-                    // The rest may hold a truncation, which still counts, and entries that the committed id means.
-                    self.ops.extend(state.queue.drain(..=last));
-                    None
-                }
-                _ => {
-                    std::mem::swap(&mut state.queue, &mut self.ops);
-                    state.queued_cut = u64::MAX;
-                    if self.ops.is_empty() {
-                        return 0;
-                    }
-                    std::mem::take(&mut state.is_committed_queued).then_some(state.committed)
-                }
+            std::mem::swap(&mut state.queue, &mut self.ops);
+            state.queued_cut = u64::MAX;
+            if self.ops.is_empty() {
+                return 0;
             }
+            std::mem::take(&mut state.is_committed_queued).then_some(state.committed)
         };
         let count = self.ops.len();
         let ops = std::mem::take(&mut self.ops);

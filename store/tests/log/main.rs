@@ -6,7 +6,6 @@ mod common;
 mod crash;
 mod faults;
 mod flips;
-mod left;
 mod recovery;
 mod space;
 mod subsets;

@@ -90,8 +90,6 @@ pub(crate) fn live(
     let results = Results::default();
     let mut steps: Vec<Step> = Vec::new();
     let mut term = model.last.map_or(1, |last| last.term);
-    // The last entry that was left to a waiting thread.
-    let mut left = None;
     for _ in 0..random.random_range(1..60) {
         let from = steps.len();
         match random.random_range(0..23) {
@@ -106,11 +104,7 @@ pub(crate) fn live(
                     .collect();
                 steps.extend(new.iter().cloned().map(Step::Entry));
                 steps.push(Step::Nothing);
-                let (index, number) = (model.next(), steps.len());
-                match log.append_left(new, results.done(number)) {
-                    Ok(()) => left = Some(index),
-                    Err(new) => log.append(new, results.done(number)),
-                }
+                log.append(new, results.done(steps.len()));
             }
             9..11 => {
                 let voted_for = random.random_bool(0.5).then_some(random.random_range(0..5));
@@ -125,7 +119,6 @@ pub(crate) fn live(
             11 => {
                 let last = model.cut(random);
                 term += 1;
-                left = None;
                 steps.push(Step::Truncate(last));
                 log.truncate_after(last, results.done(steps.len()));
             }
@@ -145,13 +138,6 @@ pub(crate) fn live(
             }
             13 => log.save_committed(model.last.unwrap_or_default()),
             14 => worker.mark(),
-            15..18 => {
-                if let Some(index) = left.take() {
-                    let is_failed = log.make_durable(index).is_err();
-                    assert_eq!(is_failed, log.failure().is_some());
-                    assert!(is_failed || log.synced_index() >= Some(index));
-                }
-            }
             _ => {
                 worker.run_once();
             }
