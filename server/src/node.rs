@@ -420,7 +420,8 @@ impl Node {
         let proposed = core
             .proposals
             .submit(command, core.clock.now(), call.timeout, accepted)?
-            .await;
+            .await
+            .map_err(|_| CallError::Stopped)?;
         let [queued, committed, applied] = proposed
             .stages
             .map(|stage| u32::try_from(stage.as_micros()).unwrap_or(u32::MAX));

@@ -5,11 +5,9 @@
 //! tasks that have events. The shard's own delivery task then wakes the others, which is cheap on the same thread.
 
 use std::cell::RefCell;
-use std::future::Future;
 use std::io;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Poll, Waker};
 use std::thread;
 
 use futures_util::task::AtomicWaker;
@@ -117,15 +115,14 @@ trait Deliver: Send {
     fn deliver(self: Box<Self>);
 }
 
-/// Values and the slots they are for.
-type Filled<T> = Vec<(Arc<Slot<T>>, T)>;
-
-struct Answers<T>(Filled<T>);
+/// Responses and the channels that they go to.
+struct Answers<T>(Vec<(oneshot::Sender<T>, T)>);
 
 impl<T: Send> Deliver for Answers<T> {
     fn deliver(self: Box<Self>) {
-        for (slot, value) in self.0 {
-            slot.fill(value);
+        for (sender, value) in self.0 {
+            // The caller may have been cancelled.
+            let _ = sender.send(value);
         }
     }
 }
@@ -146,84 +143,31 @@ async fn deliver(mailbox: Arc<Mailbox>) {
     .await;
 }
 
-/// Where one caller waits for one value.
-struct Slot<T> {
-    state: Mutex<SlotState<T>>,
-}
-
-struct SlotState<T> {
-    value: Option<T>,
-    waker: Option<Waker>,
-}
-
-impl<T> Slot<T> {
-    fn fill(&self, value: T) {
-        let waker = {
-            let mut state = self.state.lock();
-            state.value = Some(value);
-            state.waker.take()
-        };
-        if let Some(waker) = waker {
-            waker.wake();
-        }
-    }
-}
-
-/// The side that answers.
+/// The sending half of a oneshot channel, and the shard of its receiver.
 pub struct Reply<T> {
-    slot: Arc<Slot<T>>,
+    sender: oneshot::Sender<T>,
     mailbox: Option<Arc<Mailbox>>,
 }
 
-/// The side that waits.
-pub struct Waiting<T> {
-    slot: Arc<Slot<T>>,
-}
-
-/// A place for one answer to the calling task, on its shard if it runs on one.
-pub fn reply<T>() -> (Reply<T>, Waiting<T>) {
-    let slot = Arc::new(Slot {
-        state: Mutex::new(SlotState {
-            value: None,
-            waker: None,
-        }),
-    });
-    (
-        Reply {
-            slot: slot.clone(),
-            mailbox: Mailbox::here(),
-        },
-        Waiting { slot },
-    )
+/// Creates a channel for one response to the calling task.
+pub fn reply<T>() -> (Reply<T>, oneshot::Receiver<T>) {
+    let (sender, receiver) = oneshot::channel();
+    let mailbox = Mailbox::here();
+    (Reply { sender, mailbox }, receiver)
 }
 
 impl<T> Reply<T> {
-    /// Answers this one caller at once.
+    /// Sends the response at once. It is dropped if the caller has been cancelled.
     pub fn send(self, value: T) {
-        self.slot.fill(value);
+        let _ = self.sender.send(value);
     }
 }
 
-impl<T> Future for Waiting<T> {
-    type Output = T;
-
-    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
-        let mut state = self.slot.state.lock();
-        match state.value.take() {
-            Some(value) => Poll::Ready(value),
-            None => {
-                state.waker = Some(context.waker().clone());
-                Poll::Pending
-            }
-        }
-    }
-}
-
-/// Collects answers, to wake each shard once for all of them.
+/// Collects responses, to wake each shard once for all of them.
 pub struct Bulk<T> {
     // A handful of shards: a scan beats hashing.
-    shards: Vec<(Arc<Mailbox>, Filled<T>)>,
-    elsewhere: Filled<T>,
+    shards: Vec<(Arc<Mailbox>, Answers<T>)>,
+    elsewhere: Vec<(Reply<T>, T)>,
 }
 
 impl<T> Default for Bulk<T> {
@@ -236,31 +180,28 @@ impl<T> Default for Bulk<T> {
 }
 
 impl<T: Send + 'static> Bulk<T> {
-    /// Adds an answer; nobody is woken yet.
-    pub fn add(&mut self, reply: Reply<T>, value: T) {
-        let Some(mailbox) = reply.mailbox else {
-            self.elsewhere.push((reply.slot, value));
+    /// Adds a response without waking its receiver.
+    pub fn add(&mut self, mut reply: Reply<T>, value: T) {
+        let Some(mailbox) = reply.mailbox.take() else {
+            self.elsewhere.push((reply, value));
             return;
         };
-        match self
-            .shards
-            .iter_mut()
-            .find(|(known, _)| Arc::ptr_eq(known, &mailbox))
-        {
-            Some((_, answers)) => answers.push((reply.slot, value)),
-            None => self.shards.push((mailbox, vec![(reply.slot, value)])),
+        let response = (reply.sender, value);
+        let mut shards = self.shards.iter_mut();
+        match shards.find(|(known, _)| Arc::ptr_eq(known, &mailbox)) {
+            Some((_, answers)) => answers.0.push(response),
+            None => self.shards.push((mailbox, Answers(vec![response]))),
         }
     }
 
-    /// Delivers everything.
+    /// Delivers all responses.
     pub fn send(self) {
         for (mailbox, answers) in self.shards {
-            let answers = Box::new(Answers(answers));
-            mailbox.arrived.lock().answers.push(answers);
+            mailbox.arrived.lock().answers.push(Box::new(answers));
             mailbox.waker.wake();
         }
-        for (slot, value) in self.elsewhere {
-            slot.fill(value);
+        for (reply, value) in self.elsewhere {
+            reply.send(value);
         }
     }
 }
@@ -313,7 +254,7 @@ mod tests {
                 handle.spawn(async move {
                     let (reply, waiting) = reply();
                     replies.send((number, reply)).unwrap();
-                    results.send(waiting.await).unwrap();
+                    results.send(waiting.await.unwrap()).unwrap();
                 });
             }
         }
@@ -335,7 +276,7 @@ mod tests {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .build()
             .unwrap();
-        assert_eq!(runtime.block_on(waiting), 42);
+        assert_eq!(runtime.block_on(waiting), Ok(42));
         shards.stop();
     }
 }

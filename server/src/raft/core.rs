@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use proto::peer::ForwardRequest;
 use proto::peer::forward_reply::Outcome;
 use store::{Answered, LogId, Reader, StateEngine, StoreError, StoredMembership};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
 use super::connectivity::Connectivity;
 use super::health::Connections;
@@ -29,7 +29,7 @@ use crate::login::Sessions;
 use crate::metrics::Metrics;
 use crate::node::{CallError, Proposed};
 use crate::quota::Accepted;
-use crate::shard::{Bulk, Waiting};
+use crate::shard::Bulk;
 use crate::sweep::Sweeps;
 use crate::watch::Hub;
 
@@ -195,7 +195,7 @@ impl Core {
     pub(super) fn propose_for_peer(
         &self,
         request: ForwardRequest,
-    ) -> Result<Waiting<Outcome>, Outcome> {
+    ) -> Result<oneshot::Receiver<Outcome>, Outcome> {
         self.proposals
             .submit_forwarded(request, &self.admission, self.level())
     }

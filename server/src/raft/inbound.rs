@@ -356,7 +356,7 @@ impl<R: AsyncRuntime> Peer for Local<R> {
                 };
                 async move {
                     let outcome = match outcome {
-                        Ok(waiting) => waiting.await,
+                        Ok(response) => response.await.unwrap_or(Outcome::Unknown),
                         Err(outcome) => outcome,
                     };
                     Ok(ForwardReply {

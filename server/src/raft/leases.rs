@@ -7,12 +7,9 @@
 //! leader.
 
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
-use futures_util::task::AtomicWaker;
 use openraft::AsyncRuntime;
-use parking_lot::Mutex;
 use proto::command::command::Op;
 use proto::command::{Command, LeaseCheckpoints};
 use proto::etcd::etcdserverpb::LeaseCheckpoint;
@@ -20,11 +17,11 @@ use proto::peer::{LeasesReply, LeasesRequest, leases_reply};
 use store::mutant;
 
 use super::Core;
-use super::proposer::MAX_WAITING;
+use super::batch_queue::{BatchQueue, MAX_QUEUED};
 use crate::lessor::Renewal;
 use crate::node::{CallError, LeaseLeft, Renewed};
 use crate::peer::{LinkError, Transport};
-use crate::shard::{Bulk, Reply, Waiting, reply};
+use crate::shard::{Bulk, Reply, reply};
 
 /// Between two looks for leases that are over.
 const LOOK: Duration = Duration::from_millis(100);
@@ -54,21 +51,16 @@ type Outcome = Result<Vec<Renewed>, CallError>;
 
 /// Requests to keep leases alive.
 #[derive(Default)]
-pub(crate) struct Renewals {
-    state: Mutex<State>,
-    waker: AtomicWaker,
-}
+pub(crate) struct Renewals(BatchQueue<State>);
 
 #[derive(Default)]
 struct State {
-    waiting: Vec<Wish>,
+    waiting: Vec<KeepAlive>,
     /// How many leases these name.
     leases: usize,
-    is_round_under_way: bool,
-    is_closed: bool,
 }
 
-struct Wish {
+struct KeepAlive {
     ids: Vec<i64>,
     reply: Reply<Outcome>,
     deadline: Duration,
@@ -80,89 +72,69 @@ impl Renewals {
         &self,
         ids: Vec<i64>,
         deadline: Duration,
-    ) -> Result<Waiting<Outcome>, CallError> {
-        let (reply, waiting) = reply();
-        let wake = {
-            let mut state = self.state.lock();
-            if state.is_closed {
-                return Err(CallError::Stopped);
-            }
-            if state.leases >= MAX_WAITING {
+    ) -> Result<impl Future<Output = Outcome> + use<>, CallError> {
+        let (reply, response) = reply();
+        self.0.push(|state| {
+            if state.leases >= MAX_QUEUED {
                 return Err(CallError::TooManyRequests);
             }
             state.leases += ids.len();
-            state.waiting.push(Wish {
+            state.waiting.push(KeepAlive {
                 ids,
                 reply,
                 deadline,
             });
-            state.waiting.len() == 1 && !state.is_round_under_way
-        };
-        if wake {
-            self.waker.wake();
-        }
-        Ok(waiting)
+            Ok(true)
+        })?;
+        Ok(async { response.await.unwrap_or(Err(CallError::Stopped)) })
     }
 
-    /// Puts requests back at the front of the queue.
-    fn put_back(&self, wishes: Vec<Wish>) {
-        let mut state = self.state.lock();
-        if state.is_closed {
-            drop(state);
-            return answer(wishes, &Err(CallError::Stopped));
-        }
-        state.leases += wishes.iter().map(|wish| wish.ids.len()).sum::<usize>();
-        state.waiting.splice(..0, wishes);
+    /// Puts requests back at the front of the queue. If it is closed they are dropped, and fail as stopped.
+    fn put_back(&self, requests: Vec<KeepAlive>) {
+        let _ = self.0.push(|state| {
+            state.leases += requests
+                .iter()
+                .map(|request| request.ids.len())
+                .sum::<usize>();
+            state.waiting.splice(..0, requests);
+            Ok(true)
+        });
     }
 
-    /// Takes nothing more, and answers those who wait.
+    /// Fails the queued requests and all later ones.
     pub(crate) fn close(&self, error: &CallError) {
-        let waiting = {
-            let mut state = self.state.lock();
-            state.is_closed = true;
-            std::mem::take(&mut state.waiting)
-        };
-        answer(waiting, &Err(error.clone()));
-        self.waker.wake();
+        self.0.close(error);
+        answer(self.0.with(std::mem::take).waiting, &Err(error.clone()));
     }
 
-    /// The next round, once somebody waits; none when closed.
-    async fn next(&self) -> Option<Vec<Wish>> {
-        std::future::poll_fn(|context| {
-            self.waker.register(context.waker());
-            let mut state = self.state.lock();
-            if state.is_closed {
-                return Poll::Ready(None);
-            }
-            state.is_round_under_way = !state.waiting.is_empty();
-            if state.waiting.is_empty() {
-                return Poll::Pending;
-            }
+    /// Waits for the requests of the next round. Returns `None` when closed.
+    async fn next(&self) -> Option<Vec<KeepAlive>> {
+        let take = |state: &mut State| {
             let mut count = 0;
-            let fits = |wish: &Wish| {
-                count += wish.ids.len();
+            let overflows = |request: &KeepAlive| {
+                count += request.ids.len();
                 count > ROUND
             };
-            let end = state
-                .waiting
+            let end = state.waiting.iter().position(overflows);
+            let end = end.map_or(state.waiting.len(), |end| end.max(1));
+            let requests: Vec<KeepAlive> = state.waiting.drain(..end).collect();
+            state.leases -= requests
                 .iter()
-                .position(fits)
-                .map_or(state.waiting.len(), |end| end.max(1));
-            let wishes: Vec<Wish> = state.waiting.drain(..end).collect();
-            state.leases -= wishes.iter().map(|wish| wish.ids.len()).sum::<usize>();
-            Poll::Ready(Some(wishes))
-        })
-        .await
+                .map(|request| request.ids.len())
+                .sum::<usize>();
+            (!requests.is_empty()).then_some(requests)
+        };
+        self.0.next(take).await
     }
 }
 
-fn answer(wishes: Vec<Wish>, outcome: &Outcome) {
+fn answer(requests: Vec<KeepAlive>, outcome: &Outcome) {
     let mut bulk = Bulk::default();
     let mut begin = 0;
-    for wish in wishes {
-        let end = begin + wish.ids.len();
+    for request in requests {
+        let end = begin + request.ids.len();
         let share = outcome.as_ref().map(|all| all[begin..end].to_vec());
-        bulk.add(wish.reply, share.map_err(Clone::clone));
+        bulk.add(request.reply, share.map_err(Clone::clone));
         begin = end;
     }
     bulk.send();
@@ -170,18 +142,24 @@ fn answer(wishes: Vec<Wish>, outcome: &Outcome) {
 
 /// Keeps leases alive, round after round, until the node stops.
 pub(super) async fn run<R: AsyncRuntime>(core: Arc<Core>, transport: Arc<dyn Transport>) {
-    while let Some(wishes) = core.renewals.next().await {
-        let ids: Vec<i64> = wishes.iter().flat_map(|wish| &wish.ids).copied().collect();
+    while let Some(requests) = core.renewals.next().await {
+        let ids: Vec<i64> = requests
+            .iter()
+            .flat_map(|request| &request.ids)
+            .copied()
+            .collect();
         match renew::<R>(&core, &*transport, &ids).await {
             Err(error) if error != CallError::Stopped => {
                 // The next round takes along those who have come meanwhile, so that their deadlines move as well.
                 let now = core.clock.now();
-                let (late, rest) = wishes.into_iter().partition(|wish| wish.deadline <= now);
+                let (late, rest) = requests
+                    .into_iter()
+                    .partition(|request| request.deadline <= now);
                 answer(late, &Err(error));
                 core.renewals.put_back(rest);
                 R::sleep(PAUSE).await;
             }
-            outcome => answer(wishes, &outcome),
+            outcome => answer(requests, &outcome),
         }
     }
 }
@@ -397,7 +375,7 @@ mod tests {
     fn over_the_limit_renewals_are_refused_until_others_have_their_turn() {
         let renewals = Renewals::default();
         let submit = |leases| renewals.submit(vec![1; leases], Duration::MAX);
-        assert!(submit(MAX_WAITING - 1).is_ok());
+        assert!(submit(MAX_QUEUED - 1).is_ok());
         assert!(submit(1).is_ok());
         assert_eq!(submit(1).err(), Some(CallError::TooManyRequests));
         assert!(renewals.next().now_or_never().flatten().is_some());

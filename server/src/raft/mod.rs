@@ -2,7 +2,7 @@
 //!
 //! - `types`: openraft's type configuration over the runtime, and conversions.
 //! - `log_storage`, `state_machine`: the store's log and machine as openraft wants them.
-//! - `proposer`, `reads`: batch waiting commands and reads; `forward`: takes batches to the leader.
+//! - `proposer`, `reads`: batch commands and reads, each in a `batch_queue`; `forward`: takes batches to the leader.
 //! - `level`: what may be proposed while members of different versions work together.
 //! - `network`, `inbound`: what this member asks of its peers, and what it answers; `wire`: the messages.
 //! - `on_its_way`: keeps openraft from taking an old answer for a new one.
@@ -21,6 +21,7 @@ pub(crate) mod agreement;
 pub mod apply;
 #[cfg(test)]
 pub(crate) mod bare;
+mod batch_queue;
 mod compare;
 mod connectivity;
 mod core;

@@ -8,20 +8,19 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::task::AtomicWaker;
 use openraft::errors::ClientWriteError;
 use openraft::raft::ClientWriteResult;
 use openraft::{AsyncRuntime, OptionalSend};
-use parking_lot::Mutex;
 use prost::Message;
 use proto::command::{Batch, Command};
 use proto::peer::ForwardRequest;
 use proto::peer::forward_reply::Outcome;
+use tokio::sync::oneshot;
 
+use super::batch_queue::{BatchQueue, MAX_QUEUED};
 use super::forward::Forwarder;
 use super::types::{Commands, RaftLogId, Types};
 use super::{Core, RaftOf, level};
@@ -30,7 +29,7 @@ use crate::node::{CallError, Proposed};
 use crate::peer::Transport;
 use crate::peer::memory::Memory;
 use crate::quota::Accepted;
-use crate::shard::{Bulk, Reply, Waiting, reply};
+use crate::shard::{Bulk, Reply, reply};
 
 /// Entries on their way into the log. With one, all that comes while it is written and synced shares the next:
 /// larger entries are worth more than a disk that never idles (measured: 19.5 us server CPU a put, 24 us with two).
@@ -40,11 +39,8 @@ const MAX_IN_FLIGHT: usize = 1;
 const MAX_OPEN: usize = 64;
 /// An entry is closed once it is this large, so that replication and apply go in steps.
 const MAX_ENTRY_BYTES: usize = 1 << 20;
-/// Beyond this many waiting commands a caller is told to come back later. The same holds for reads, and for leases that
-/// wait to be kept alive.
-pub(super) const MAX_WAITING: usize = 50_000;
-/// Beyond this many waiting bytes, too.
-const MAX_WAITING_BYTES: usize = 256 << 20;
+/// How many bytes of commands may be queued.
+const MAX_QUEUED_BYTES: usize = 256 << 20;
 /// This many commands or bytes get an entry of their own at once. Fewer wait until the committed commands are applied:
 /// their callers are about to send more, and an entry costs about as much as ten commands. (Three members, 16 x 8
 /// clients, one after the other: puts of 256 bytes 58.8 us instead of 66.8, updates of 1 KiB 92.1 instead of 103; a
@@ -64,9 +60,7 @@ pub(crate) struct Waiter {
 /// Commands that wait for their turn.
 #[derive(Default)]
 pub(crate) struct Proposals {
-    queue: Mutex<Queue>,
-    /// The proposer waits here for commands and for room in flight.
-    waker: AtomicWaker,
+    queue: BatchQueue<Queue>,
     in_flight: AtomicUsize,
     /// Entries and commands that were proposed and have no outcome here yet.
     open_entries: AtomicUsize,
@@ -108,7 +102,6 @@ struct Queue {
     commands: Vec<Queued>,
     forwarded: Vec<Forwarded>,
     bytes: usize,
-    closed: Option<CallError>,
 }
 
 impl Proposals {
@@ -119,38 +112,36 @@ impl Proposals {
         now: Duration,
         timeout: Duration,
         accepted: Option<Accepted>,
-    ) -> Result<Waiting<Proposed>, CallError> {
+    ) -> Result<oneshot::Receiver<Proposed>, CallError> {
+        let (reply, response) = reply();
         let bytes = command.encoded_len();
-        let (reply, waiting) = reply();
-        let is_news = {
-            let mut queue = self.queue.lock();
-            if let Some(error) = &queue.closed {
-                self.count_failed();
-                return Err(error.clone());
-            }
-            let waiting = queue.waiting() + self.open_commands.load(Ordering::Relaxed);
-            if waiting >= MAX_WAITING || queue.bytes >= MAX_WAITING_BYTES {
-                self.count_failed();
+        let queued = Queued {
+            command,
+            waiter: Waiter {
+                reply,
+                since: now,
+                deadline: now + timeout,
+            },
+            accepted,
+        };
+        self.push(bytes, |queue| queue.commands.push(queued))
+            .inspect_err(|_| self.count_failed())?;
+        Ok(response)
+    }
+
+    /// Adds `bytes` of commands with `add`, unless the queue is full or closed.
+    fn push(&self, bytes: usize, add: impl FnOnce(&mut Queue)) -> Result<(), CallError> {
+        self.queue.push(|queue| {
+            let queued = queue.waiting() + self.open_commands.load(Ordering::Relaxed);
+            if queued >= MAX_QUEUED || queue.bytes >= MAX_QUEUED_BYTES {
                 return Err(CallError::TooManyRequests);
             }
             let before = queue.amount();
             queue.bytes += bytes;
-            queue.commands.push(Queued {
-                command,
-                waiter: Waiter {
-                    reply,
-                    since: now,
-                    deadline: now + timeout,
-                },
-                accepted,
-            });
-            before != queue.amount()
-        };
-        // With commands in flight the proposer looks again by itself when there is room.
-        if is_news && self.in_flight.load(Ordering::SeqCst) < MAX_IN_FLIGHT {
-            self.waker.wake();
-        }
-        Ok(waiting)
+            add(queue);
+            // Otherwise the entry in flight wakes the proposer when it is committed.
+            Ok(before != queue.amount() && self.in_flight.load(Ordering::SeqCst) < MAX_IN_FLIGHT)
+        })
     }
 
     /// Queues a batch that another member received; the future resolves with its outcome. `level` is the cluster's.
@@ -159,7 +150,7 @@ impl Proposals {
         request: ForwardRequest,
         admission: &Admission,
         level: u32,
-    ) -> Result<Waiting<Outcome>, Outcome> {
+    ) -> Result<oneshot::Receiver<Outcome>, Outcome> {
         let count = usize::try_from(request.count).unwrap_or(usize::MAX);
         // Refuse what not all members know: it would stop those that apply it, and no such follower would take it.
         let understood = Batch::decode(request.commands.clone()).ok();
@@ -183,33 +174,26 @@ impl Proposals {
         if !ops.all(|op| admission.has_space_for(op)) {
             return Err(Outcome::NoSpace);
         }
-        let (reply, waiting) = reply();
-        let is_news = {
-            let mut queue = self.queue.lock();
-            if queue.closed.is_some() {
-                return Err(Outcome::NoLeader);
-            }
-            let waiting = queue.waiting() + self.open_commands.load(Ordering::Relaxed);
-            if waiting >= MAX_WAITING || queue.bytes >= MAX_WAITING_BYTES {
-                return Err(Outcome::TooManyRequests);
-            }
-            let before = queue.amount();
-            queue.bytes += request.commands.len();
-            queue.forwarded.push(Forwarded {
-                commands: request.commands,
-                count,
-                reply,
-            });
-            before != queue.amount()
+        let (reply, response) = reply();
+        let bytes = request.commands.len();
+        let forwarded = Forwarded {
+            commands: request.commands,
+            count,
+            reply,
         };
-        if is_news && self.in_flight.load(Ordering::SeqCst) < MAX_IN_FLIGHT {
-            self.waker.wake();
+        match self.push(bytes, |queue| queue.forwarded.push(forwarded)) {
+            Ok(()) => Ok(response),
+            Err(CallError::TooManyRequests) => Err(Outcome::TooManyRequests),
+            Err(_) => Err(Outcome::NoLeader),
         }
-        Ok(waiting)
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.queue.lock().commands.len()
+        self.queue.with(|queue| queue.commands.len())
+    }
+
+    fn is_empty(&self) -> bool {
+        self.queue.with(|queue| queue.amount() == Amount::Nothing)
     }
 
     pub(crate) fn count_failed(&self) {
@@ -222,79 +206,49 @@ impl Proposals {
 
     /// Takes nothing more and answers what waits with the error.
     pub(crate) fn close(&self, error: &CallError) {
-        self.queue.lock().closed = Some(error.clone());
+        self.queue.close(error);
         self.refuse(error);
-        self.waker.wake();
     }
 
-    /// Answers all queued commands with the error. They were not proposed.
+    /// Fails all queued commands. They were not proposed.
     pub(crate) fn refuse(&self, error: &CallError) {
-        let (commands, forwarded) = {
-            let mut queue = self.queue.lock();
-            queue.bytes = 0;
-            (
-                std::mem::take(&mut queue.commands),
-                std::mem::take(&mut queue.forwarded),
-            )
-        };
-        for forwarded in forwarded {
+        let queue = self.queue.with(std::mem::take);
+        for forwarded in queue.forwarded {
             forwarded.reply.send(Outcome::NoLeader);
         }
+        self.fail(queue.commands, error);
+    }
+
+    /// Fails the commands whose deadline passed before they were proposed.
+    pub(crate) fn expire(&self, now: Duration) {
+        let expired = self.queue.with(|queue| {
+            let is_expired = |queued: &mut Queued| queued.waiter.deadline <= now;
+            let expired: Vec<_> = queue.commands.extract_if(.., is_expired).collect();
+            if !expired.is_empty() {
+                queue.bytes = queue.count_bytes();
+            }
+            expired
+        });
+        self.fail(expired, &CallError::Timeout);
+    }
+
+    fn fail(&self, commands: Vec<Queued>, error: &CallError) {
         let mut bulk = Bulk::default();
         for queued in commands {
             self.count_failed();
-            bulk.add(
-                queued.waiter.reply,
-                Proposed {
-                    result: Err(error.clone()),
-                    stages: [Duration::ZERO; 3],
-                },
-            );
+            let failed = Proposed {
+                result: Err(error.clone()),
+                stages: [Duration::ZERO; 3],
+            };
+            bulk.add(queued.waiter.reply, failed);
         }
         bulk.send();
     }
 
-    /// Drops commands whose callers' time is up before they were proposed.
-    pub(crate) fn expire(&self, now: Duration) {
-        let mut bulk = Bulk::default();
-        {
-            let mut queue = self.queue.lock();
-            if queue
-                .commands
-                .iter()
-                .all(|queued| queued.waiter.deadline > now)
-            {
-                return;
-            }
-            let (late, rest) = std::mem::take(&mut queue.commands)
-                .into_iter()
-                .partition(|queued| queued.waiter.deadline <= now);
-            queue.commands = rest;
-            queue.bytes = queue.count_bytes();
-            let late: Vec<Queued> = late;
-            for queued in late {
-                self.count_failed();
-                bulk.add(
-                    queued.waiter.reply,
-                    Proposed {
-                        result: Err(CallError::Timeout),
-                        stages: [Duration::ZERO; 3],
-                    },
-                );
-            }
-        }
-        bulk.send();
-    }
-
-    /// The next batch, once there are commands and room in flight; none when closed.
+    /// Waits until a batch may be proposed. Returns `None` when closed.
     async fn next(&self) -> Option<Batched> {
-        std::future::poll_fn(|context| {
-            self.waker.register(context.waker());
-            let mut queue = self.queue.lock();
-            if queue.closed.is_some() {
-                return Poll::Ready(None);
-            }
-            let goes = match queue.amount() {
+        let take = |queue: &mut Queue| {
+            let is_due = match queue.amount() {
                 Amount::Nothing => false,
                 Amount::Little => {
                     self.applying.load(Ordering::SeqCst) == 0
@@ -302,15 +256,11 @@ impl Proposals {
                 }
                 Amount::Enough => true,
             };
-            if !goes
-                || self.in_flight.load(Ordering::SeqCst) >= MAX_IN_FLIGHT
-                || self.open_entries.load(Ordering::SeqCst) >= MAX_OPEN
-            {
-                return Poll::Pending;
-            }
-            Poll::Ready(Some(queue.take()))
-        })
-        .await
+            let has_capacity = self.in_flight.load(Ordering::SeqCst) < MAX_IN_FLIGHT
+                && self.open_entries.load(Ordering::SeqCst) < MAX_OPEN;
+            (is_due && has_capacity).then(|| queue.take())
+        };
+        self.queue.next(take).await
     }
 
     /// An entry is on its way.
@@ -323,7 +273,7 @@ impl Proposals {
     pub(crate) fn ended(&self, commands: usize) {
         self.open_commands.fetch_sub(commands, Ordering::Relaxed);
         if self.open_entries.fetch_sub(1, Ordering::SeqCst) >= MAX_OPEN {
-            self.waker.wake();
+            self.queue.wake();
         }
     }
 
@@ -335,21 +285,19 @@ impl Proposals {
     /// Such an entry is applied, or nobody waits for it any more.
     pub(crate) fn applied(&self) {
         // An empty queue needs no proposer: to wake it would delay this answer. Later commands wake it themselves.
-        if self.applying.fetch_sub(1, Ordering::SeqCst) == 1
-            && self.queue.lock().amount() != Amount::Nothing
-        {
-            self.waker.wake();
+        if self.applying.fetch_sub(1, Ordering::SeqCst) == 1 && !self.is_empty() {
+            self.queue.wake();
         }
     }
 
     /// Sends commands that were already held back at the last call: apply is stalled here, but may work on the other
     /// members.
     pub(crate) fn look_at_held(&self) {
-        let waits = self.queue.lock().amount() != Amount::Nothing;
+        let waits = !self.is_empty();
         let is_held = waits && self.applying.load(Ordering::SeqCst) > 0;
         if self.was_held.swap(is_held, Ordering::Relaxed) && is_held {
             self.is_let_go.store(true, Ordering::SeqCst);
-            self.waker.wake();
+            self.queue.wake();
         }
     }
 
@@ -361,7 +309,7 @@ impl Proposals {
     /// A batch is committed, or will not be.
     pub(crate) fn landed(&self) {
         self.in_flight.fetch_sub(1, Ordering::SeqCst);
-        self.waker.wake();
+        self.queue.wake();
     }
 }
 

@@ -7,34 +7,28 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use futures_util::task::AtomicWaker;
 use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::{AsyncRuntime, ReadPolicy};
-use parking_lot::Mutex;
 use proto::peer::ReadIndexRequest;
 use store::mutant;
 
-use super::proposer::MAX_WAITING;
+use super::batch_queue::{BatchQueue, MAX_QUEUED};
 use super::{Core, RaftOf};
 use crate::node::CallError;
 use crate::peer::{LinkError, Transport};
-use crate::shard::{Bulk, Reply, Waiting, reply};
+use crate::shard::{Bulk, Reply, reply};
 
 type Outcome = Result<(), CallError>;
 
 /// Reads that wait for a read point.
 #[derive(Default)]
-pub(crate) struct Reads {
-    state: Mutex<State>,
-    waker: AtomicWaker,
-}
+pub(crate) struct Reads(BatchQueue<State>);
 
 #[derive(Default)]
 struct State {
     waiting: Vec<Waiter>,
     /// The round under way; held here so that [`Reads::expire`] reaches it.
     round: Vec<Waiter>,
-    closed: Option<CallError>,
 }
 
 struct Waiter {
@@ -48,80 +42,57 @@ impl Reads {
         &self,
         now: Duration,
         timeout: Duration,
-    ) -> Result<Waiting<Outcome>, CallError> {
-        let (reply, waiting) = reply();
-        let wake = {
-            let mut state = self.state.lock();
-            if let Some(error) = &state.closed {
-                return Err(error.clone());
-            }
-            if state.waiting.len() + state.round.len() >= MAX_WAITING {
+    ) -> Result<impl Future<Output = Outcome> + use<>, CallError> {
+        let (reply, response) = reply();
+        let deadline = now + timeout;
+        self.0.push(|state| {
+            if state.waiting.len() + state.round.len() >= MAX_QUEUED {
                 return Err(CallError::TooManyRequests);
             }
-            state.waiting.push(Waiter {
-                reply,
-                deadline: now + timeout,
-            });
-            // While a round is under way the batcher looks again by itself when it ends.
-            state.waiting.len() == 1 && state.round.is_empty()
-        };
-        if wake {
-            self.waker.wake();
-        }
-        Ok(waiting)
+            state.waiting.push(Waiter { reply, deadline });
+            Ok(true)
+        })?;
+        Ok(async { response.await.unwrap_or(Err(CallError::Stopped)) })
     }
 
     pub(crate) fn close(&self, error: &CallError) {
-        let waiters = {
-            let mut state = self.state.lock();
-            state.closed = Some(error.clone());
-            let mut waiters = std::mem::take(&mut state.waiting);
-            waiters.append(&mut state.round);
-            waiters
-        };
-        answer(waiters, &Err(error.clone()));
-        self.waker.wake();
+        self.0.close(error);
+        self.fail_until(Duration::MAX, error);
     }
 
     pub(crate) fn expire(&self, now: Duration) {
-        let late = {
-            let mut state = self.state.lock();
-            let mut late: Vec<Waiter> = state
-                .waiting
-                .extract_if(.., |waiter| waiter.deadline <= now)
-                .collect();
-            late.extend(state.round.extract_if(.., |waiter| waiter.deadline <= now));
-            late
-        };
-        answer(late, &Err(CallError::Timeout));
+        self.fail_until(now, &CallError::Timeout);
     }
 
-    /// Starts a round once somebody waits; false when closed.
+    /// Fails the reads whose deadline is `until` or earlier.
+    fn fail_until(&self, until: Duration, error: &CallError) {
+        let is_due = |waiter: &mut Waiter| waiter.deadline <= until;
+        let due = self.0.with(|State { waiting, round }| {
+            let waiting = waiting.extract_if(.., is_due);
+            waiting.chain(round.extract_if(.., is_due)).collect()
+        });
+        answer(due, &Err(error.clone()));
+    }
+
+    /// Starts a round once a read is queued. Returns false when closed.
     async fn begin(&self) -> bool {
-        std::future::poll_fn(|context| {
-            self.waker.register(context.waker());
-            let mut state = self.state.lock();
-            if state.closed.is_some() {
-                return Poll::Ready(false);
-            }
-            if state.waiting.is_empty() {
-                return Poll::Pending;
-            }
+        let begin = |state: &mut State| {
             state.round = std::mem::take(&mut state.waiting);
-            Poll::Ready(true)
-        })
-        .await
+            (!state.round.is_empty()).then_some(())
+        };
+        self.0.next(begin).await.is_some()
     }
 
-    /// Whether nobody waits for the round any more.
+    /// Whether all reads of the current round have failed.
     fn is_round_over(&self) -> bool {
-        let state = self.state.lock();
-        state.round.is_empty() || state.closed.is_some()
+        self.0.with(|state| state.round.is_empty())
     }
 
     fn end(&self, outcome: &Outcome) {
-        let round = std::mem::take(&mut self.state.lock().round);
-        answer(round, outcome);
+        answer(
+            self.0.with(|state| std::mem::take(&mut state.round)),
+            outcome,
+        );
     }
 }
 
@@ -244,7 +215,7 @@ mod tests {
     fn over_the_limit_reads_are_refused_until_others_have_their_answer() {
         let reads = Reads::default();
         let submit = || reads.submit(Duration::ZERO, Duration::MAX);
-        for _ in 0..MAX_WAITING {
+        for _ in 0..MAX_QUEUED {
             assert!(submit().is_ok());
         }
         assert_eq!(submit().err(), Some(CallError::TooManyRequests));
