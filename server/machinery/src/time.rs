@@ -2,11 +2,30 @@
 
 use std::ops::RangeInclusive;
 
+use jiff::SignedDuration;
+use jiff::civil::{self, DateTime};
+
 use crate::json::{Text, Value};
 
 /// The seconds since 1970 that RFC 3339 can express in UTC: the years 0 to 9999. Clients cannot decode other times, and
 /// one such time would fail every list that contains it.
 const RANGE: RangeInclusive<i64> = -62_167_219_200..=253_402_300_799;
+
+/// jiff's `Timestamp` ends a day before the year 9999 does, so times in UTC are civil times relative to this one.
+const EPOCH: DateTime = civil::datetime(1970, 1, 1, 0, 0, 0, 0);
+
+/// Converts a year, month, day, hour, minute and second in UTC to Unix time. Returns `None` if there is no such time.
+pub(crate) fn to_unix([year, rest @ ..]: [i64; 6]) -> Option<i64> {
+    let [month, day, hour, minute, second] = rest.map(|part| i8::try_from(part).ok());
+    let year = i16::try_from(year).ok()?;
+    let time = DateTime::new(year, month?, day?, hour?, minute?, second?, 0).ok()?;
+    Some(time.duration_since(EPOCH).as_secs())
+}
+
+/// Converts Unix time to a civil time in UTC, saturating at the years -9999 and 9999.
+pub(crate) fn from_unix(seconds: i64) -> DateTime {
+    EPOCH.saturating_add(SignedDuration::from_secs(seconds))
+}
 
 /// Seconds since 1970 as RFC 3339.
 pub fn timestamp(seconds: i64) -> Text {
@@ -89,19 +108,17 @@ impl Time {
     /// `2006-01-02T15:04:05Z`. A time that is out of range becomes the nearest one in range.
     pub(crate) fn write(self, precision: Precision) -> Text {
         let seconds = self.seconds.clamp(*RANGE.start(), *RANGE.end());
-        let (day, second) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
-        let (year, month, day) = date(day);
-        let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
+        let time = from_unix(seconds);
         // A pod has ten times, and `format!` would take longer than all other work on them.
         let mut form = *b"0000-00-00T00:00:00.000000Z";
         let micros = i64::from(self.nanoseconds / 1000);
         for (end, mut number) in [
-            (4, year),
-            (7, month),
-            (10, day),
-            (13, hour),
-            (16, minute),
-            (19, second),
+            (4, time.year().into()),
+            (7, time.month().into()),
+            (10, time.day().into()),
+            (13, time.hour().into()),
+            (16, time.minute().into()),
+            (19, time.second().into()),
             (26, micros),
         ] {
             for digit in form[..end]
@@ -151,10 +168,7 @@ fn parse(text: &str, precision: Precision) -> Result<Time, Fault<'_>> {
     if !rest.is_empty() {
         return Err(Fault::Extra(rest));
     }
-    if day < 1 || day > days_of(month, year) {
-        return Err(Fault::Range("day"));
-    }
-    let seconds = days(year, month, day) * 86_400 + hour * 3600 + minute * 60 + second;
+    let seconds = to_unix([year, month, day, hour, minute, second]).ok_or(Fault::Range("day"))?;
     let time = Time {
         seconds: seconds - offset,
         nanoseconds,
@@ -233,41 +247,6 @@ fn zone(text: &str) -> Result<(i64, &str), Fault<'_>> {
     Ok((sign * (hour * 3600 + minute * 60), &text[6..]))
 }
 
-fn is_leap(year: i64) -> bool {
-    year % 4 == 0 && (year % 100 != 0 || year % 400 == 0)
-}
-
-pub(crate) fn days_of(month: i64, year: i64) -> i64 {
-    match month {
-        2 if is_leap(year) => 29,
-        2 => 28,
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    }
-}
-
-/// Days since 1970. Years are counted from March, so that the leap day comes last.
-pub(crate) fn days(year: i64, month: i64, day: i64) -> i64 {
-    let year = if month <= 2 { year - 1 } else { year };
-    let months_since_march = (month + 9) % 12;
-    let day_of_year = (153 * months_since_march + 2) / 5 + day - 1;
-    let leap_days = year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400);
-    year * 365 + leap_days + day_of_year - 719_468
-}
-
-/// Year, month and day, from days since 1970.
-fn date(days: i64) -> (i64, i64, i64) {
-    // Days since 1 March of the year 0, in eras of 400 years.
-    let days = days + 719_468;
-    let (era, day) = (days.div_euclid(146_097), days.rem_euclid(146_097));
-    let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (year * 365 + year / 4 - year / 100);
-    let months = (5 * day + 2) / 153;
-    let month = (months + 2) % 12 + 1;
-    let year = era * 400 + year + i64::from(month < 3);
-    (year, month, day - (153 * months + 2) / 5 + 1)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -289,6 +268,7 @@ mod tests {
             ("2024-02-20T23:00:00+02:00", "2024-02-20T21:00:00Z"),
             ("2024-12-31T23:00:00-02:30", "2025-01-01T01:30:00Z"),
             ("2024-02-20T3:00:00Z", "2024-02-20T03:00:00Z"),
+            ("0000-02-29T00:00:00Z", "0000-02-29T00:00:00Z"),
             ("0001-01-01T00:00:00Z", "0001-01-01T00:00:00Z"),
             ("9999-12-31T23:59:59Z", "9999-12-31T23:59:59Z"),
             ("1970-01-01T00:00:00Z", "1970-01-01T00:00:00Z"),
@@ -306,15 +286,6 @@ mod tests {
     fn too_many_nanoseconds_become_seconds() {
         let time = Time::new(59, 1_500_000_000).write(Precision::Microseconds);
         assert_eq!(time, "1970-01-01T00:01:00.500000Z");
-    }
-
-    #[test]
-    fn every_day_number_survives_the_conversion_to_a_date() {
-        for day in -800_000..3_000_000 {
-            let (year, month, of_month) = date(day);
-            assert_eq!(days(year, month, of_month), day);
-            assert!((1..=days_of(month, year)).contains(&of_month));
-        }
     }
 
     fn normalised(text: &str, precision: Precision) -> Value {

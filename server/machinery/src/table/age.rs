@@ -1,6 +1,6 @@
 //! Times as people say them: how long ago something was, as Kubernetes shortens it.
 
-use crate::time::{days, days_of};
+use crate::time::to_unix;
 
 const MINUTE: i64 = 60;
 const HOUR: i64 = 60 * MINUTE;
@@ -20,7 +20,7 @@ pub(super) fn since(time: &str, now: i64) -> String {
 
 /// Whether it is 1 January of the year 1, which Go has if no time was set.
 fn is_zero(time: i64) -> bool {
-    time == days(1, 1, 1) * DAY
+    Some(time) == to_unix([1, 1, 1, 0, 0, 0])
 }
 
 /// Seconds since 1970 of a time in RFC 3339; parts of a second do not count.
@@ -35,14 +35,11 @@ pub fn seconds(time: &str) -> Option<i64> {
             return None;
         }
     }
-    let year = number(&fixed[..4])?;
-    let month = number(&fixed[5..7]).filter(|month| (1..=12).contains(month))?;
-    let day = number(&fixed[8..10]).filter(|day| (1..=days_of(month, year)).contains(day))?;
-    let hour = number(&fixed[11..13]).filter(|hour| *hour < 24)?;
-    let minute = number(&fixed[14..16]).filter(|minute| *minute < 60)?;
+    let [year, month, day, hour, minute] =
+        [0..4, 5..7, 8..10, 11..13, 14..16].map(|digits| number(&fixed[digits]));
     let second = number(&fixed[17..]).filter(|second| *second <= 60)?;
     let offset = offset(without_fraction(rest)?)?;
-    Some(days(year, month, day) * DAY + hour * HOUR + minute * MINUTE + second - offset)
+    Some(to_unix([year?, month?, day?, hour?, minute?, 0])? + second - offset)
 }
 
 /// What is left after parts of a second, if there are any.

@@ -220,3 +220,28 @@ fn work_and_memory_that_upstream_does_not_count_end_an_expression_too() {
         );
     }
 }
+
+#[test]
+fn time_zones_apply_at_both_ends_of_the_calendar() {
+    for (text, expected) in [
+        (
+            "timestamp('9999-12-31T23:59:59Z').getFullYear('Asia/Tokyo')",
+            10_000,
+        ),
+        (
+            "timestamp('9999-12-31T23:59:59Z').getHours('Asia/Tokyo')",
+            8,
+        ),
+        (
+            "timestamp('9999-12-31T23:59:59Z').getDayOfWeek('+02:00')",
+            6,
+        ),
+        ("timestamp('0001-01-01T00:00:00Z').getFullYear('-02:00')", 0),
+        (
+            "timestamp('0001-01-01T00:00:00Z').getDayOfYear('-02:00')",
+            365,
+        ),
+    ] {
+        assert_eq!(answer(text)["value"], json!(expected), "{text}");
+    }
+}

@@ -8,22 +8,7 @@ pub(super) fn is_date(text: &str) -> bool {
             4 | 7 => *byte == b'-',
             _ => byte.is_ascii_digit(),
         });
-    let part =
-        |range: std::ops::Range<usize>| text.get(range).and_then(|part| part.parse::<u32>().ok());
-    let (Some(year), Some(month), Some(day), true) =
-        (part(0..4), part(5..7), part(8..10), has_form)
-    else {
-        return false;
-    };
-    let is_leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
-    let days = match month {
-        2 if is_leap => 29,
-        2 => 28,
-        4 | 6 | 9 | 11 => 30,
-        1..=12 => 31,
-        _ => 0,
-    };
-    (1..=days).contains(&day)
+    has_form && text.parse::<jiff::civil::Date>().is_ok()
 }
 
 /// `2014-12-15T19:30:20.000Z`. What comes after another `t` is ignored.
