@@ -146,7 +146,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
             }
             let pause = connectivity.clone();
             let input = input.take_while(move |_| future::ready(!pause.is_paused()));
-            let on_its_way = Arc::new(OnItsWay::default());
+            let on_its_way = Arc::<OnItsWay>::default();
             let sending = on_its_way.clone();
             // All requests of a stream have the same leader and term.
             let leader = Arc::new(OnceLock::new());

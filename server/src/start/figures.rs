@@ -133,7 +133,8 @@ pub(super) fn keep_current(
 /// 1 for each alarm that is on, 0 for those that this member might raise.
 fn show_alarms(gauges: &IntGaugeVec, alarms: &Alarms, member_id: u64) {
     gauges.reset();
-    let gauge = |member: u64, kind: &str| gauges.with_label_values(&[&format!("{member:x}"), kind]);
+    let gauge =
+        |member: u64, kind: &str| gauges.with_label_values(&[format!("{member:x}").as_str(), kind]);
     for kind in [AlarmType::Nospace, AlarmType::Corrupt] {
         gauge(member_id, kind.as_str_name()).set(0);
     }
