@@ -8,26 +8,23 @@
 
 mod queue;
 
-use std::{
-    cell::RefCell,
-    fmt::{self, Write as _},
-    fs::OpenOptions,
-    io::{self, Write},
-    path::PathBuf,
-    sync::{Arc, OnceLock},
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
-};
+use std::fmt::{self, Write as _};
+use std::fs::OpenOptions;
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 
-use tracing::{
-    Event, Level, Metadata, Subscriber,
-    field::{Field, Visit},
-    level_filters::LevelFilter,
-    subscriber::Interest,
-};
-use tracing_subscriber::{
-    Layer,
-    layer::{Context, SubscriberExt as _},
-};
+use jiff::Timestamp;
+use serde_json::Value;
+use tracing::field::{Field, Visit};
+use tracing::level_filters::LevelFilter;
+use tracing::{Event, Level, Metadata, Subscriber};
+use tracing_subscriber::filter::filter_fn;
+use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields, MakeWriter};
+use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::registry::LookupSpan;
 
 pub(crate) use self::queue::Queue;
 
@@ -38,12 +35,12 @@ macro_rules! debug {
 pub(crate) use debug;
 
 /// How many bytes of lines may wait for an output.
-const ROOM: usize = 1 << 20;
+const QUEUE_BYTES: usize = 1 << 20;
 
 /// How long the end of the process may wait for an output that stalls.
-const PATIENCE: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The ways to the outputs of this process.
+/// One queue for each output of this process.
 static QUEUES: OnceLock<Vec<Arc<Queue>>> = OnceLock::new();
 
 /// The target of events that end the process; their level reads `fatal`.
@@ -153,10 +150,9 @@ pub fn start(options: &Options) -> io::Result<()> {
             }
         });
     }
-    let lines = Lines::new(options.level, options.format, writers)?;
-    let queues = lines.queues.clone();
-    tracing::subscriber::set_global_default(tracing_subscriber::registry().with(lines))
-        .map_err(io::Error::other)?;
+    let queues = start_queues(options.format, writers)?;
+    let subscriber = subscriber(options.level, options.format, queues.clone());
+    tracing::subscriber::set_global_default(subscriber).map_err(io::Error::other)?;
     QUEUES.get_or_init(|| queues);
     // A panic may end the process. What was logged before it must come out, too.
     let report = std::panic::take_hook();
@@ -169,75 +165,106 @@ pub fn start(options: &Options) -> io::Result<()> {
 
 /// Waits until everything that was logged is written, for a moment at most. To be called before the process ends.
 pub fn flush() {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + FLUSH_TIMEOUT;
     for queue in QUEUES.get().into_iter().flatten() {
         queue.flush(until);
     }
 }
 
-/// Writes events as lines.
-pub struct Lines {
+/// Starts a queue, with its writer thread, for each output.
+fn start_queues(
+    format: Format,
+    outputs: Vec<Box<dyn Write + Send>>,
+) -> io::Result<Vec<Arc<Queue>>> {
+    let gap = move |lost: u64| {
+        let record = Record {
+            message: "lines are missing here: the log could not be written, or not fast enough"
+                .to_owned(),
+            fields: vec![("lost", lost.into())],
+        };
+        record.line(format, "warn", concat!("server/logging.rs:", line!()))
+    };
+    let start = |output| Queue::start("process-log", QUEUE_BYTES, output, gap);
+    outputs.into_iter().map(start).collect()
+}
+
+/// Returns a subscriber that sends events of at least `level` to all queues.
+fn subscriber(
     level: LevelFilter,
     format: Format,
     queues: Vec<Arc<Queue>>,
+) -> impl Subscriber + Send + Sync {
+    let is_enabled = move |metadata: &Metadata<'_>| {
+        metadata.is_event() && level_of(metadata).is_some_and(|found| found <= level)
+    };
+    let output = tracing_subscriber::fmt::layer()
+        .event_format(format)
+        .with_writer(Outputs(queues));
+    tracing_subscriber::registry()
+        .with(output)
+        .with(filter_fn(is_enabled).with_max_level_hint(level))
 }
 
-impl Lines {
-    /// Lines of at least this level to all of the outputs. Each output gets a thread.
-    pub fn new(
-        level: LevelFilter,
-        format: Format,
-        outputs: Vec<Box<dyn Write + Send>>,
-    ) -> io::Result<Self> {
-        let start =
-            |output| Queue::start("process-log", ROOM, output, move |lost| gap(format, lost));
-        Ok(Self {
-            level,
-            format,
-            queues: outputs.into_iter().map(start).collect::<io::Result<_>>()?,
-        })
-    }
+/// The queues of all outputs.
+struct Outputs(Vec<Arc<Queue>>);
 
-    fn shows(&self, metadata: &Metadata<'_>) -> bool {
-        metadata.is_event() && level_of(metadata).is_some_and(|level| level <= self.level)
-    }
+/// Enqueues one event. tracing-subscriber passes it in a single write.
+struct EventWriter<'a> {
+    queues: &'a [Arc<Queue>],
+    is_fatal: bool,
 }
 
-impl<S: Subscriber> Layer<S> for Lines {
-    fn register_callsite(&self, metadata: &'static Metadata<'static>) -> Interest {
-        if self.shows(metadata) {
-            Interest::always()
-        } else {
-            Interest::never()
+impl<'a> MakeWriter<'a> for Outputs {
+    type Writer = EventWriter<'a>;
+
+    fn make_writer(&'a self) -> EventWriter<'a> {
+        EventWriter {
+            queues: &self.0,
+            is_fatal: false,
         }
     }
 
-    fn enabled(&self, metadata: &Metadata<'_>, _: Context<'_, S>) -> bool {
-        self.shows(metadata)
-    }
-
-    fn max_level_hint(&self) -> Option<LevelFilter> {
-        Some(self.level)
-    }
-
-    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        thread_local! {
-            static LINE: RefCell<String> = const { RefCell::new(String::new()) };
+    fn make_writer_for(&'a self, metadata: &Metadata<'_>) -> EventWriter<'a> {
+        EventWriter {
+            queues: &self.0,
+            is_fatal: metadata.target() == FATAL,
         }
-        LINE.with_borrow_mut(|line| {
-            line.clear();
-            match self.format {
-                Format::Json => json_line(line, event, SystemTime::now()),
-                Format::Console => console_line(line, event, SystemTime::now()),
-            }
-            if event.metadata().target().starts_with("openraft") {
-                *line = with_ids(line);
-            }
-            let is_last = event.metadata().target() == FATAL;
-            for queue in &self.queues {
-                queue.add(line, is_last);
-            }
-        });
+    }
+}
+
+impl Write for EventWriter<'_> {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        let text = String::from_utf8_lossy(line);
+        for queue in self.queues {
+            queue.add(&text, self.is_fatal);
+        }
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl<S, N> FormatEvent<S, N> for Format
+where
+    S: Subscriber + for<'a> LookupSpan<'a>,
+    N: for<'a> FormatFields<'a> + 'static,
+{
+    fn format_event(
+        &self,
+        _: &FmtContext<'_, S, N>,
+        mut writer: Writer<'_>,
+        event: &Event<'_>,
+    ) -> fmt::Result {
+        let metadata = event.metadata();
+        let mut record = Record::default();
+        event.record(&mut record);
+        let mut line = record.line(*self, level_name(metadata), &caller(metadata));
+        if metadata.target().starts_with("openraft") {
+            line = with_ids(&line);
+        }
+        writer.write_str(&line)
     }
 }
 
@@ -278,7 +305,7 @@ fn with_ids(line: &str) -> String {
     written
 }
 
-fn word(metadata: &Metadata<'_>) -> &'static str {
+fn level_name(metadata: &Metadata<'_>) -> &'static str {
     match level_of(metadata) {
         Some(Level::ERROR) if metadata.target() == FATAL => "fatal",
         Some(Level::ERROR) => "error",
@@ -288,217 +315,89 @@ fn word(metadata: &Metadata<'_>) -> &'static str {
     }
 }
 
-fn json_line(line: &mut String, event: &Event<'_>, now: SystemTime) {
-    let metadata = event.metadata();
-    let _ = write!(line, r#"{{"level":"{}","ts":""#, word(metadata));
-    write_time(line, now);
-    line.push_str(r#"","caller":""#);
-    write_caller(line, metadata);
-    line.push_str(r#"","msg":"#);
-    let mut message = Message {
-        line,
-        is_found: false,
-    };
-    event.record(&mut message);
-    if !message.is_found {
-        line.push_str(r#""""#);
+/// The source location as etcd shows it: the last two path components, not counting `src`.
+fn caller(metadata: &Metadata<'_>) -> String {
+    let path = metadata.file().unwrap_or("unknown");
+    let mut parts = path.rsplit('/').filter(|part| *part != "src");
+    let file = parts.next().unwrap_or_default();
+    let line = metadata.line().unwrap_or_default();
+    match parts.next() {
+        Some(directory) => format!("{directory}/{file}:{line}"),
+        None => format!("{file}:{line}"),
     }
-    event.record(&mut Fields { line });
-    line.push_str("}\n");
 }
 
-fn console_line(line: &mut String, event: &Event<'_>, now: SystemTime) {
-    let metadata = event.metadata();
-    write_time(line, now);
-    let _ = write!(line, "\t{}\t", word(metadata));
-    write_caller(line, metadata);
-    line.push('\t');
-    event.record(&mut Text { line });
-    let start = line.len();
-    line.push('{');
-    event.record(&mut Fields { line });
-    if line.len() == start + 1 {
-        line.truncate(start);
-    } else {
-        // The first field came with a comma before it.
-        line.replace_range(start..start + 2, "\t{");
-        line.push('}');
+/// The message of an event, and its other fields in order.
+#[derive(Default)]
+struct Record {
+    message: String,
+    fields: Vec<(&'static str, Value)>,
+}
+
+impl Record {
+    /// Formats the record as one line, with the current time.
+    fn line(self, format: Format, level: &str, caller: &str) -> String {
+        let time = format!("{:.6}", Timestamp::now());
+        match format {
+            Format::Json => {
+                let head = [
+                    ("level", level),
+                    ("ts", &time),
+                    ("caller", caller),
+                    ("msg", &self.message),
+                ];
+                let head = head.map(|(name, text)| (name, text.into()));
+                json_object(head.into_iter().chain(self.fields)) + "\n"
+            }
+            Format::Console => {
+                let mut line = format!("{time}\t{level}\t{caller}\t{}", self.message);
+                if !self.fields.is_empty() {
+                    line = line + "\t" + &json_object(self.fields.into_iter());
+                }
+                line + "\n"
+            }
+        }
     }
-    line.push('\n');
-}
 
-/// The line that stands for lines that were dropped.
-fn gap(format: Format, lost: u64) -> String {
-    const CALLER: &str = concat!("server/logging.rs:", line!());
-    const TEXT: &str = "lines are missing here: the log could not be written, or not fast enough";
-    let mut time = String::new();
-    write_time(&mut time, SystemTime::now());
-    let line = match format {
-        Format::Json => format!(
-            r#"{{"level":"warn","ts":"{time}","caller":"{CALLER}","msg":"{TEXT}","lost":{lost}}}"#
-        ),
-        Format::Console => format!("{time}\twarn\t{CALLER}\t{TEXT}\t{{\"lost\":{lost}}}"),
-    };
-    line + "\n"
-}
-
-/// `2006-01-02T15:04:05.000000Z`, always in UTC.
-fn write_time(line: &mut String, now: SystemTime) {
-    let since = now.duration_since(UNIX_EPOCH).unwrap_or_default();
-    let (days, seconds) = (since.as_secs() / 86_400, since.as_secs() % 86_400);
-    let (year, month, day) = date(days);
-    let (hour, minute, second) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
-    let micros = since.subsec_micros();
-    let _ = write!(
-        line,
-        "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{micros:06}Z"
-    );
-}
-
-/// The Gregorian date this many days after 1970-01-01. It is computed with years that begin in March: the leap day is
-/// then the last day of its year.
-fn date(days: u64) -> (u64, u64, u64) {
-    let days = days + 719_468;
-    let (era, day_of_era) = (days / 146_097, days % 146_097);
-    let year_of_era =
-        (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = if month_from_march < 10 {
-        month_from_march + 3
-    } else {
-        month_from_march - 9
-    };
-    (400 * era + year_of_era + u64::from(month <= 2), month, day)
-}
-
-/// The last two parts of the source file's path, as etcd shows them, without the `src` in between.
-fn write_caller(line: &mut String, metadata: &Metadata<'_>) {
-    let mut parts = metadata
-        .file()
-        .unwrap_or("unknown")
-        .rsplit('/')
-        .filter(|part| *part != "src");
-    let name = parts.next().unwrap_or_default();
-    if let Some(folder) = parts.next() {
-        let _ = write!(line, "{folder}/");
-    }
-    let _ = write!(line, "{name}:{}", metadata.line().unwrap_or_default());
-}
-
-/// Finds the message and writes it as a JSON string.
-struct Message<'a> {
-    line: &'a mut String,
-    is_found: bool,
-}
-
-impl Visit for Message<'_> {
-    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        if field.name() == "message" {
-            self.is_found = true;
-            write_string(self.line, format_args!("{value:?}"));
+    fn add(&mut self, field: &Field, value: impl Into<Value>) {
+        match (field.name(), value.into()) {
+            ("message", Value::String(message)) => self.message = message,
+            field => self.fields.push(field),
         }
     }
 }
 
-/// Finds the message and writes it as it is.
-struct Text<'a> {
-    line: &'a mut String,
+/// Encodes fields as a JSON object that keeps their order. As in etcd, keys are in kebab case.
+fn json_object(fields: impl Iterator<Item = (&'static str, Value)>) -> String {
+    let member =
+        |(name, value): (&str, Value)| format!("{}:{value}", Value::from(name.replace('_', "-")));
+    format!("{{{}}}", fields.map(member).collect::<Vec<_>>().join(","))
 }
 
-impl Visit for Text<'_> {
+impl Visit for Record {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        if field.name() == "message" {
-            let _ = write!(self.line, "{value:?}");
-        }
-    }
-}
-
-/// Writes everything but the message as JSON members, each after a comma.
-struct Fields<'a> {
-    line: &'a mut String,
-}
-
-impl Fields<'_> {
-    fn key(&mut self, field: &Field) {
-        self.line.push(',');
-        write_string(
-            self.line,
-            format_args!("{}", field.name().replace('_', "-")),
-        );
-        self.line.push(':');
-    }
-}
-
-impl Visit for Fields<'_> {
-    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        if field.name() != "message" {
-            self.key(field);
-            write_string(self.line, format_args!("{value:?}"));
-        }
+        self.add(field, format!("{value:?}"));
     }
 
     fn record_str(&mut self, field: &Field, value: &str) {
-        if field.name() != "message" {
-            self.key(field);
-            write_string(self.line, format_args!("{value}"));
-        }
+        self.add(field, value);
     }
 
     fn record_i64(&mut self, field: &Field, value: i64) {
-        self.key(field);
-        let _ = write!(self.line, "{value}");
+        self.add(field, value);
     }
 
     fn record_u64(&mut self, field: &Field, value: u64) {
-        self.key(field);
-        let _ = write!(self.line, "{value}");
+        self.add(field, value);
     }
 
     fn record_f64(&mut self, field: &Field, value: f64) {
-        self.key(field);
-        // JSON has no NaN and no infinities.
-        let _ = if value.is_finite() {
-            write!(self.line, "{value}")
-        } else {
-            write!(self.line, "null")
-        };
+        self.add(field, value);
     }
 
     fn record_bool(&mut self, field: &Field, value: bool) {
-        self.key(field);
-        let _ = write!(self.line, "{value}");
+        self.add(field, value);
     }
-
-    fn record_error(&mut self, field: &Field, value: &(dyn std::error::Error + 'static)) {
-        self.key(field);
-        write_string(self.line, format_args!("{value}"));
-    }
-}
-
-/// Writes text as a JSON string, escaping on the way.
-fn write_string(line: &mut String, text: fmt::Arguments<'_>) {
-    struct Escaped<'a>(&'a mut String);
-    impl fmt::Write for Escaped<'_> {
-        fn write_str(&mut self, text: &str) -> fmt::Result {
-            for c in text.chars() {
-                match c {
-                    '"' => self.0.push_str("\\\""),
-                    '\\' => self.0.push_str("\\\\"),
-                    '\n' => self.0.push_str("\\n"),
-                    '\r' => self.0.push_str("\\r"),
-                    '\t' => self.0.push_str("\\t"),
-                    c if c.is_control() => write!(self.0, "\\u{:04x}", u32::from(c))?,
-                    c => self.0.push(c),
-                }
-            }
-            Ok(())
-        }
-    }
-    line.push('"');
-    let _ = Escaped(line).write_fmt(text);
-    line.push('"');
 }
 
 #[cfg(test)]
@@ -530,12 +429,22 @@ mod tests {
         }
     }
 
+    /// A subscriber with one output, and the queue of that output.
+    fn logger(
+        level: LevelFilter,
+        format: Format,
+        output: impl Write + Send + 'static,
+    ) -> (impl Subscriber + Send + Sync, Arc<Queue>) {
+        let queues = start_queues(format, vec![Box::new(output)]).unwrap();
+        let queue = queues[0].clone();
+        (subscriber(level, format, queues), queue)
+    }
+
     /// The lines that `speak` logs.
     fn logged(level: LevelFilter, format: Format, speak: impl FnOnce()) -> Vec<String> {
         let captured = Captured::default();
-        let lines = Lines::new(level, format, vec![Box::new(captured.clone())]).unwrap();
-        let queue = lines.queues[0].clone();
-        tracing::subscriber::with_default(tracing_subscriber::registry().with(lines), speak);
+        let (logger, queue) = logger(level, format, captured.clone());
+        tracing::subscriber::with_default(logger, speak);
         captured.lines(&queue)
     }
 
@@ -545,9 +454,7 @@ mod tests {
         for format in [Format::Json, Format::Console] {
             let captured = Captured::default();
             let stalled = captured.0.lock();
-            let lines = Lines::new(LevelFilter::INFO, format, vec![Box::new(captured.clone())]);
-            let lines = lines.unwrap();
-            let queue = lines.queues[0].clone();
+            let (logger, queue) = logger(LevelFilter::INFO, format, captured.clone());
             let (done, is_done) = std::sync::mpsc::channel();
             std::thread::spawn(move || {
                 let speak = || {
@@ -557,10 +464,7 @@ mod tests {
                     }
                     tracing::error!(target: FATAL, "the end");
                 };
-                tracing::subscriber::with_default(
-                    tracing_subscriber::registry().with(lines),
-                    speak,
-                );
+                tracing::subscriber::with_default(logger, speak);
                 done.send(())
             });
             let waited = is_done.recv_timeout(Duration::from_secs(30));
@@ -603,8 +507,7 @@ mod tests {
     fn lines_that_did_not_fit_on_the_disk_are_counted_once_there_is_room() {
         let (captured, room) = (Captured::default(), Arc::new(Mutex::new(10)));
         let disk = Disk(captured.clone(), room.clone());
-        let lines = Lines::new(LevelFilter::INFO, Format::Json, vec![Box::new(disk)]).unwrap();
-        let queue = lines.queues[0].clone();
+        let (logger, queue) = logger(LevelFilter::INFO, Format::Json, disk);
         let speak = || {
             for _ in 0..3 {
                 tracing::info!("too much");
@@ -613,7 +516,7 @@ mod tests {
             *room.lock() = 10_000;
             tracing::info!("later");
         };
-        tracing::subscriber::with_default(tracing_subscriber::registry().with(lines), speak);
+        tracing::subscriber::with_default(logger, speak);
         let written = captured.lines(&queue);
         let [torn, gap, later] = &written[..] else {
             panic!("{written:?}")
@@ -644,7 +547,7 @@ mod tests {
             panic!("{lines:?}")
         };
         assert!(line.starts_with(r#"{"level":"info","ts":""#), "{line}");
-        let parsed: serde_json::Value = serde_json::from_str(line).unwrap();
+        let parsed: Value = serde_json::from_str(line).unwrap();
         assert_eq!(parsed["msg"], "it \u{1}works");
         assert_eq!(parsed["name"], "a\"b\n");
         assert_eq!(parsed["count"], 3);
@@ -696,7 +599,7 @@ mod tests {
             lines[0].contains("fffffffffffffffe has 1500 entries"),
             "{lines:?}"
         );
-        let parsed: serde_json::Value = serde_json::from_str(&lines[0]).unwrap();
+        let parsed: Value = serde_json::from_str(&lines[0]).unwrap();
         assert_eq!(parsed["to"], "fffffffffffffffe");
         assert_eq!(parsed["number"], id);
     }
@@ -717,22 +620,6 @@ mod tests {
             "{}",
             lines[1]
         );
-    }
-
-    #[test]
-    fn timestamps_are_right_on_leap_days_and_at_year_ends() {
-        let at = |seconds| {
-            let mut line = String::new();
-            write_time(
-                &mut line,
-                UNIX_EPOCH + Duration::from_secs(seconds) + Duration::from_micros(42),
-            );
-            line
-        };
-        assert_eq!(at(0), "1970-01-01T00:00:00.000042Z");
-        assert_eq!(at(951_827_696), "2000-02-29T12:34:56.000042Z");
-        assert_eq!(at(1_767_225_599), "2025-12-31T23:59:59.000042Z");
-        assert_eq!(at(4_107_542_400), "2100-03-01T00:00:00.000042Z");
     }
 
     #[test]
