@@ -29,7 +29,7 @@ overflow-lost         watch      $watch   events are missing|before all events w
 
 # Some mutants need a rare combination of faults.
 export SEEDS=300
-cargo_test() { cargo test --workspace --locked --features holdfast-store/mutants "$@"; }
+cargo_test() { cargo test --workspace --locked --features holdfast-state/mutants "$@"; }
 cargo_test --no-run --test simulation --test watch
 logs=target/mutants
 mkdir -p "$logs"

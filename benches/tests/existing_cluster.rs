@@ -4,13 +4,13 @@
 
 use std::process::{Command, Output, Stdio};
 
+use holdfast_testkit::{Node, free_port};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
     KeyPair, KeyUsagePurpose,
 };
 use serde_json::Value;
 use tempfile::TempDir;
-use testkit::{Node, free_port};
 
 const BENCH: &str = env!("CARGO_BIN_EXE_holdfast-bench");
 const PREFIX: &str = "/holdfast-bench/";
@@ -39,8 +39,8 @@ impl Server {
         let [url, peer] =
             [scheme, "http"].map(|scheme| format!("{scheme}://127.0.0.1:{}", free_port()));
         let binary = match program {
-            "holdfast" => testkit::holdfast(),
-            program => testkit::tool(program),
+            "holdfast" => holdfast_testkit::holdfast(),
+            program => holdfast_testkit::tool(program),
         };
         let folder = tempfile::tempdir().unwrap();
         let mut node = Node::single(&binary, &folder.path().join("data"), [&url, &peer], flags);
@@ -91,7 +91,7 @@ impl Server {
 }
 
 fn etcdctl(url: &str, arguments: &[&str]) -> String {
-    let mut command = Command::new(testkit::tool("etcdctl"));
+    let mut command = Command::new(holdfast_testkit::tool("etcdctl"));
     let output = command
         .args(["--endpoints", url])
         .args(arguments)
@@ -323,7 +323,7 @@ fn a_member_that_dies_meanwhile_is_named_also_to_programs() {
     let mut command = server.command("put", &["--seconds=600", "--json"]);
     let child = command.arg(&file).stderr(Stdio::piped()).spawn().unwrap();
     server.wait_for_load();
-    server.node.signal(testkit::Signal::KILL);
+    server.node.signal(holdfast_testkit::Signal::KILL);
     let output = child.wait_with_output().unwrap();
     assert_eq!(output.status.code(), Some(1));
     let (said, name) = (

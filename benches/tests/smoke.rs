@@ -4,8 +4,8 @@
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::process::{Command, Output, Stdio};
 
+use holdfast_testkit::{Node, free_port};
 use serde_json::Value;
-use testkit::{Node, free_port};
 
 const BENCH: &str = env!("CARGO_BIN_EXE_holdfast-bench");
 
@@ -28,7 +28,7 @@ fn stderr(output: &Output) -> String {
 fn local_runs(line: &str) -> Vec<Value> {
     let directory = tempfile::tempdir().unwrap();
     let mut command = bench(line);
-    command.arg("--holdfast").arg(testkit::holdfast());
+    command.arg("--holdfast").arg(holdfast_testkit::holdfast());
     command.arg("--data-dir").arg(directory.path());
     let report = json(&command.arg("--json=-").output().unwrap());
     report["runs"].as_array().unwrap().clone()
@@ -39,7 +39,7 @@ fn load_runs_every_unary_workload_and_checks_the_responses() {
     let [url, peer] = [(); 2].map(|()| format!("http://127.0.0.1:{}", free_port()));
     let directory = tempfile::tempdir().unwrap();
     let mut node = Node::single(
-        &testkit::holdfast(),
+        &holdfast_testkit::holdfast(),
         &directory.path().join("data"),
         [&url, &peer],
         &[] as &[&str],

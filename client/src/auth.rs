@@ -1,9 +1,9 @@
 //! Users, roles and what they may do.
 
-use proto::etcd::authpb;
-use proto::etcd::authpb::permission::Type;
-use proto::etcd::etcdserverpb::auth_client::AuthClient;
-use proto::etcd::etcdserverpb::{
+use holdfast_proto::etcd::authpb;
+use holdfast_proto::etcd::authpb::permission::Type;
+use holdfast_proto::etcd::etcdserverpb::auth_client::AuthClient;
+use holdfast_proto::etcd::etcdserverpb::{
     AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthRoleDeleteRequest,
     AuthRoleGetRequest, AuthRoleGrantPermissionRequest, AuthRoleListRequest,
     AuthRoleRevokePermissionRequest, AuthStatusRequest, AuthUserAddRequest,

@@ -2,10 +2,10 @@
 
 use std::io;
 
-use proto::etcd::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcd::etcdserverpb::cluster_client::ClusterClient;
-use proto::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
-use proto::etcd::etcdserverpb::{
+use holdfast_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
+use holdfast_proto::etcd::etcdserverpb::cluster_client::ClusterClient;
+use holdfast_proto::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
+use holdfast_proto::etcd::etcdserverpb::{
     self as wire, AlarmRequest, DefragmentRequest, HashKvRequest, MemberAddRequest,
     MemberListRequest, MemberPromoteRequest, MemberRemoveRequest, MemberUpdateRequest,
     MoveLeaderRequest, SnapshotRequest, StatusRequest,

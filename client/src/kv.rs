@@ -3,13 +3,13 @@
 use std::str;
 
 use bytes::Bytes;
-use proto::etcd::etcdserverpb::kv_client::KvClient;
-use proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
-use proto::etcd::etcdserverpb::{
+use holdfast_proto::etcd::etcdserverpb::kv_client::KvClient;
+use holdfast_proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
+use holdfast_proto::etcd::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse,
     RangeRequest, RangeResponse, ResponseHeader,
 };
-use proto::etcd::mvccpb;
+use holdfast_proto::etcd::mvccpb;
 use serde::de::DeserializeOwned;
 use tonic::transport::Channel;
 

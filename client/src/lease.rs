@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use futures_util::stream;
-use proto::etcd::etcdserverpb::lease_client::LeaseClient;
-use proto::etcd::etcdserverpb::{
+use holdfast_proto::etcd::etcdserverpb::lease_client::LeaseClient;
+use holdfast_proto::etcd::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
     LeaseRevokeRequest, LeaseTimeToLiveRequest,
 };

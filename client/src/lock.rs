@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use proto::etcd::etcdserverpb::RangeRequest;
+use holdfast_proto::etcd::etcdserverpb::RangeRequest;
 use tokio::time::sleep;
 
 use crate::keys::bytes;

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::sync::{Arc, PoisonError, RwLock};
 
-use proto::etcd::etcdserverpb::AuthenticateRequest;
-use proto::etcd::etcdserverpb::auth_client::AuthClient;
+use holdfast_proto::etcd::etcdserverpb::AuthenticateRequest;
+use holdfast_proto::etcd::etcdserverpb::auth_client::AuthClient;
 use tokio::sync::Mutex;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;

@@ -1,9 +1,9 @@
 //! For tests of servers: one member, asked once, in the messages of the wire. This is no part of the interface that the
 //! crate promises.
 
-use proto::etcd::etcdserverpb::kv_client::KvClient;
-use proto::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
-use proto::etcd::etcdserverpb::watch_client::WatchClient;
+use holdfast_proto::etcd::etcdserverpb::kv_client::KvClient;
+use holdfast_proto::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
+use holdfast_proto::etcd::etcdserverpb::watch_client::WatchClient;
 use tonic::Request;
 use tonic::transport::Channel;
 

@@ -5,13 +5,13 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures_util::{Stream as _, stream};
-use proto::etcd::etcdserverpb::watch_client::WatchClient;
-use proto::etcd::etcdserverpb::watch_create_request::FilterType;
-use proto::etcd::etcdserverpb::watch_request::RequestUnion;
-use proto::etcd::etcdserverpb::{
+use holdfast_proto::etcd::etcdserverpb::watch_client::WatchClient;
+use holdfast_proto::etcd::etcdserverpb::watch_create_request::FilterType;
+use holdfast_proto::etcd::etcdserverpb::watch_request::RequestUnion;
+use holdfast_proto::etcd::etcdserverpb::{
     ResponseHeader, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
 };
-use proto::etcd::mvccpb::Event;
+use holdfast_proto::etcd::mvccpb::Event;
 use tokio::sync::mpsc;
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;

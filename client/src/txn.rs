@@ -1,9 +1,9 @@
 //! Transactions: if all conditions hold, do one list of operations, else another. All happens at one revision.
 
-use proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use proto::etcd::etcdserverpb::request_op::Request;
-use proto::etcd::etcdserverpb::response_op::Response;
-use proto::etcd::etcdserverpb::{self as wire, RequestOp, TxnRequest, TxnResponse};
+use holdfast_proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use holdfast_proto::etcd::etcdserverpb::request_op::Request;
+use holdfast_proto::etcd::etcdserverpb::response_op::Response;
+use holdfast_proto::etcd::etcdserverpb::{self as wire, RequestOp, TxnRequest, TxnResponse};
 
 use crate::keys::bytes;
 use crate::kv::{delete_request, kv, put_request, range_request, revision};

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream;
-use proto::etcd::etcdserverpb::{RangeRequest, ResponseHeader};
-use proto::etcd::mvccpb;
-use proto::etcd::mvccpb::event::EventType as WireType;
+use holdfast_proto::etcd::etcdserverpb::{RangeRequest, ResponseHeader};
+use holdfast_proto::etcd::mvccpb;
+use holdfast_proto::etcd::mvccpb::event::EventType as WireType;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 

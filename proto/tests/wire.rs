@@ -401,7 +401,7 @@ fn every_package_is_checked() {
 
 #[test]
 fn generated_services_have_the_upstream_names() {
-    use proto::etcd::{etcdserverpb, v3electionpb, v3lockpb};
+    use holdfast_proto::etcd::{etcdserverpb, v3electionpb, v3lockpb};
     assert_eq!(etcdserverpb::kv_server::SERVICE_NAME, "etcdserverpb.KV");
     assert_eq!(
         etcdserverpb::watch_server::SERVICE_NAME,
@@ -426,7 +426,7 @@ fn generated_services_have_the_upstream_names() {
         "v3electionpb.Election"
     );
     assert_eq!(
-        proto::health::health_server::SERVICE_NAME,
+        holdfast_proto::health::health_server::SERVICE_NAME,
         "grpc.health.v1.Health"
     );
 }
@@ -434,7 +434,7 @@ fn generated_services_have_the_upstream_names() {
 /// The Rust names of some fields differ from upstream's; their numbers must not.
 #[test]
 fn renamed_rust_fields_keep_their_numbers() {
-    let member = proto::etcd::etcdserverpb::Member {
+    let member = holdfast_proto::etcd::etcdserverpb::Member {
         id: 1,
         name: "n".to_owned(),
         peer_urls: vec!["p".to_owned()],
@@ -449,19 +449,19 @@ fn renamed_rust_fields_keep_their_numbers() {
 
 #[test]
 fn decoded_bytes_fields_share_the_buffer_of_the_message() {
-    let put = proto::etcd::etcdserverpb::PutRequest {
+    let put = holdfast_proto::etcd::etcdserverpb::PutRequest {
         key: Bytes::from_static(b"key"),
         value: Bytes::from(vec![7; 1024]),
         ..Default::default()
     };
     let buffer = Bytes::from(put.encode_to_vec());
-    let decoded = proto::etcd::etcdserverpb::PutRequest::decode(buffer.clone()).unwrap();
+    let decoded = holdfast_proto::etcd::etcdserverpb::PutRequest::decode(buffer.clone()).unwrap();
     assert_eq!(decoded, put);
     assert!(buffer.as_ptr_range().contains(&decoded.value.as_ptr()));
 }
 
 fn descriptors() -> FileDescriptorSet {
-    FileDescriptorSet::decode(proto::DESCRIPTORS).unwrap()
+    FileDescriptorSet::decode(holdfast_proto::DESCRIPTORS).unwrap()
 }
 
 /// A table of `Name { item, item }` as name -> items.

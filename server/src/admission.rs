@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::command::command::Op;
-use store::StateEngine;
-use store::alarm::charge;
+use holdfast_proto::command::command::Op;
+use holdfast_state::StateEngine;
+use holdfast_state::alarm::charge;
 
 use crate::disk_space::{DiskSpace, Level};
 use crate::quota::{Accepted, Quota};
@@ -104,12 +104,12 @@ impl Admission {
 
 #[cfg(test)]
 mod tests {
-    use proto::command::MemberChange;
-    use proto::etcd::etcdserverpb::{
+    use holdfast_proto::command::MemberChange;
+    use holdfast_proto::etcd::etcdserverpb::{
         AlarmRequest, CompactionRequest, DeleteRangeRequest, PutRequest,
     };
-    use store::engine::memory::MemoryEngine;
-    use store::engine::{Batch, Family};
+    use holdfast_state::engine::memory::MemoryEngine;
+    use holdfast_state::engine::{Batch, Family};
 
     use super::*;
 

@@ -3,8 +3,8 @@
 //! It is an ordinary key, so it travels with the log, with snapshots and with backups. Every member guards `/registry/` by
 //! it, whether or not that member serves the API. kube-apiserver never writes below `/registry/holdfast/`.
 
-use store::View;
-use store::mvcc::range::Interval;
+use holdfast_state::View;
+use holdfast_state::mvcc::range::Interval;
 
 /// Written together with the API's first write.
 pub(crate) const KEY: &str = "/registry/holdfast/api";

@@ -5,9 +5,9 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::command::command::Op;
-use proto::etcd::etcdserverpb::CompactionRequest;
-use store::Refusal;
+use holdfast_proto::command::command::Op;
+use holdfast_proto::etcd::etcdserverpb::CompactionRequest;
+use holdfast_state::Refusal;
 
 use crate::exec::Clock;
 use crate::node::{Call, CallError, Node};

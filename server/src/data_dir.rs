@@ -4,7 +4,7 @@
 //! <data-dir>/member/lock            held while a node runs; names its process
 //! <data-dir>/member/identity.json   format, cluster, member, boot counter
 //! <data-dir>/member/wal/            the raft log (or elsewhere: --wal-dir)
-//! <data-dir>/member/db/             the database, or another one that db.current names: see `store::engine::place`
+//! <data-dir>/member/db/             the database, or another one that db.current names: see `holdfast_state::engine::place`
 //! <data-dir>/member/starts          a random number for each start
 //! <data-dir>/member/remembered.json what other members were seen to have
 //! <data-dir>/member/quarantined     why this member may not take part any more
@@ -32,7 +32,7 @@ use std::{
 use crate::disk_space;
 use crate::peer::greeting::Starts;
 use crate::peer::memory::{self, REPLACE};
-use store::engine::place::{self, Place};
+use holdfast_state::engine::place::{self, Place};
 
 use self::identity::{
     Stored, identity_of, log_cluster_of, read_identity, write_identity_on_full_disk,

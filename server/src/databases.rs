@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
 
+use holdfast_state::engine::place::Place;
+use holdfast_state::snapshot::{Arrived, Kind, Manifest, ReceiveError, Received, Receiver};
+use holdfast_state::{Machine, StateEngine, StoreError};
 use parking_lot::Mutex;
-use store::engine::place::Place;
-use store::snapshot::{Arrived, Kind, Manifest, ReceiveError, Received, Receiver};
-use store::{Machine, StateEngine, StoreError};
 
 use crate::metrics::Closed;
 

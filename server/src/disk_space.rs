@@ -20,9 +20,9 @@ use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use holdfast_state::log::Log;
 use parking_lot::{Condvar, Mutex};
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
-use store::log::Log;
 
 /// How often the disk is looked at.
 const PERIOD: Duration = Duration::from_millis(200);

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_proto::etcd::etcdserverpb::{AlarmType, RangeRequest};
 use http_body_util::Full;
-use proto::etcd::etcdserverpb::{AlarmType, RangeRequest};
 
 use ::http::header::{ALLOW, CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use ::http::{Method, Request, Response, StatusCode};

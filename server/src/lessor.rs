@@ -11,10 +11,10 @@ use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
 use std::time::Duration;
 
+use holdfast_proto::command::LeaseExpiry;
+use holdfast_state::Leases;
+use holdfast_state::leases::{LeaseChange, Term};
 use parking_lot::Mutex;
-use proto::command::LeaseExpiry;
-use store::Leases;
-use store::leases::{LeaseChange, Term};
 
 /// Leases that live longer than this have checkpoints, this far apart.
 pub(crate) const CHECKPOINT: Duration = Duration::from_secs(300);
@@ -301,12 +301,12 @@ impl Lessor {
 mod tests {
     use std::sync::Arc;
 
+    use holdfast_proto::command::command::Op;
+    use holdfast_proto::command::{Batch, Command};
+    use holdfast_proto::etcd::etcdserverpb::LeaseGrantRequest;
+    use holdfast_state::engine::memory::MemoryEngine;
+    use holdfast_state::{BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Machine, Options, Payload};
     use prost::Message as _;
-    use proto::command::command::Op;
-    use proto::command::{Batch, Command};
-    use proto::etcd::etcdserverpb::LeaseGrantRequest;
-    use store::engine::memory::MemoryEngine;
-    use store::{BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Machine, Options, Payload};
 
     use super::*;
 

@@ -27,11 +27,11 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use holdfast_machinery::access::{CREDENTIAL, User};
 use http::{Request, Response, StatusCode};
 use hyper::rt::Executor;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use machinery::access::{CREDENTIAL, User};
 use parking_lot::Mutex;
 use tokio::io::AsyncBufReadExt as _;
 use tokio::runtime::Handle;
@@ -587,7 +587,7 @@ mod tests {
     use super::*;
     use crate::shard::Shards;
     use crate::tls::{Identity, Settings};
-    use testkit::certificates::Authority;
+    use holdfast_testkit::certificates::Authority;
 
     /// Tells by the status whether the connection uses TLS.
     struct Teller;
@@ -702,7 +702,7 @@ mod tests {
         });
         let taken = || runtime.block_on(listeners.places.empty(Duration::ZERO));
         // The listener holds one place for the next connection.
-        testkit::eventually("the silent client to be disconnected", || taken() <= 1);
+        holdfast_testkit::eventually("the silent client to be disconnected", || taken() <= 1);
         shards.stop();
     }
 

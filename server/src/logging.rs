@@ -44,7 +44,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 static QUEUES: OnceLock<Vec<Arc<Queue>>> = OnceLock::new();
 
 /// The target of events that end the process; their level reads `fatal`.
-pub const FATAL: &str = "server::fatal";
+pub const FATAL: &str = "holdfast::fatal";
 
 /// What is logged, how and where.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -528,7 +528,7 @@ mod tests {
 
     #[test]
     fn an_error_is_printed_with_its_causes() {
-        let error = store::log::LogError::Io {
+        let error = holdfast_state::log::LogError::Io {
             doing: "read",
             file: "wal/1.log".to_owned(),
             source: io::ErrorKind::PermissionDenied.into(),

@@ -11,10 +11,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_state::Auth;
+use holdfast_state::auth::{Caller as Known, Denial};
 use http::HeaderValue;
 use parking_lot::Mutex;
-use store::Auth;
-use store::auth::{Caller as Known, Denial};
 
 pub use self::sessions::Session;
 pub(crate) use self::{

@@ -4,10 +4,10 @@ use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 // It replaces `malloc`, for Rust and for RocksDB. As Rust's global allocator it would take its slower path, for aligned blocks.
+use holdfast_server::commands::{dev, dump, recover, snapshot, status};
+use holdfast_server::config::{self, Invocation};
+use holdfast_server::{resource, start};
 use mimalloc as _;
-use server::commands::{dev, dump, recover, snapshot, status};
-use server::config::{self, Invocation};
-use server::{resource, start};
 
 /// The exit code for a command line that is not understood, as in etcd.
 const USAGE: u8 = 2;

@@ -1,8 +1,8 @@
 //! Publishes a member's own line in the table of members, at the start and when it has changed.
 
-use proto::command::member_change::{Bootstrap, Change, Publish};
-use proto::etcd::etcdserverpb::Member;
-use store::Members;
+use holdfast_proto::command::member_change::{Bootstrap, Change, Publish};
+use holdfast_proto::etcd::etcdserverpb::Member;
+use holdfast_state::Members;
 
 use crate::node::{Call, CallError, Node};
 

@@ -9,14 +9,14 @@ mod timed;
 
 use std::time::Duration;
 
-use machinery::access::Action;
+use holdfast_machinery::access::Action;
+use holdfast_state::Operations;
 use parking_lot::Mutex;
 use prometheus::core::Collector;
 use prometheus::{
     Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts,
     Registry, TextEncoder,
 };
-use store::Operations;
 
 use crate::config::{ETCD_CLUSTER_VERSION, ETCD_VERSION, HOLDFAST_VERSION};
 use crate::etcd::Rpc;

@@ -9,13 +9,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use proto::command::command::Op;
-use proto::command::member_change::Change;
-use proto::command::{Command, MemberChange};
-use proto::etcd::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcd::etcdserverpb::{AlarmRequest, AlarmType, RangeRequest, ResponseHeader};
-use store::auth::{Asked, Caller as Known, Denial};
-use store::{Answer, Auth, Reader, Refusal, StateEngine, View};
+use holdfast_proto::command::command::Op;
+use holdfast_proto::command::member_change::Change;
+use holdfast_proto::command::{Command, MemberChange};
+use holdfast_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
+use holdfast_proto::etcd::etcdserverpb::{AlarmRequest, AlarmType, RangeRequest, ResponseHeader};
+use holdfast_state::auth::{Asked, Caller as Known, Denial};
+use holdfast_state::{Answer, Auth, Reader, Refusal, StateEngine, View};
 
 use crate::admission::{Admission, Verdict};
 use crate::login::{Caller, Sessions};

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
-use store::StateEngine;
+use holdfast_state::StateEngine;
 
 /// How large the database may become, and how large it is.
 pub struct Quota {
@@ -117,8 +117,8 @@ impl Quota {
 
 #[cfg(test)]
 mod tests {
-    use store::engine::memory::MemoryEngine;
-    use store::engine::{Batch, Family};
+    use holdfast_state::engine::memory::MemoryEngine;
+    use holdfast_state::engine::{Batch, Family};
 
     use super::*;
 

@@ -8,10 +8,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_state::StateEngine;
+use holdfast_state::engine::VerifyFrom;
+use holdfast_state::log::{Log, LogPlace};
 use parking_lot::{Condvar, Mutex};
-use store::StateEngine;
-use store::engine::VerifyFrom;
-use store::log::{Log, LogPlace};
 
 use crate::exec::{Clock, Work};
 use crate::logging::chain;

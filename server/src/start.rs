@@ -21,10 +21,10 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
-use proto::etcd::etcdserverpb::Member;
-use store::engine::memory::MemoryEngine;
-use store::log::{Log, LogError, LogOptions};
-use store::{Machine, StateEngine, StoreError};
+use holdfast_proto::etcd::etcdserverpb::Member;
+use holdfast_state::engine::memory::MemoryEngine;
+use holdfast_state::log::{Log, LogError, LogOptions};
+use holdfast_state::{Machine, StateEngine, StoreError};
 
 use crate::admission::Admission;
 use crate::api_marker::{self, Enforcement};
@@ -372,7 +372,7 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
     }
     if !config.listen_api_urls.is_empty() {
         // Read the schemas here, and not on a thread that serves connections.
-        machinery::kind::Kinds::builtin();
+        holdfast_machinery::kind::Kinds::builtin();
         shards.handles()[0].spawn(resource::look_after(api.clone()));
     }
     let http_only = Arc::new(HttpOnly(service.clone()));
@@ -481,7 +481,7 @@ fn start_node(
     };
     let (databases, engine, closed) =
         open_databases(home, config, files, metrics, &admission.space).map_err(store_error)?;
-    let options = store::Options {
+    let options = holdfast_state::Options {
         value_budget_bytes: bytes(memory.values),
     };
     let mut machine = Machine::open(engine, options).map_err(store_error)?;
@@ -613,7 +613,7 @@ fn open_databases(
     metrics: &Arc<Metrics>,
     space: &Arc<DiskSpace>,
 ) -> Result<(Databases, Arc<dyn StateEngine>, Closed), StoreError> {
-    use store::engine::rocks::{RocksEngine, RocksOptions};
+    use holdfast_state::engine::rocks::{RocksEngine, RocksOptions};
     let options = RocksOptions {
         memtable_bytes: usize::try_from(config.memory.memtables).unwrap_or(usize::MAX),
         block_cache_bytes: usize::try_from(config.memory.block_cache).unwrap_or(usize::MAX),

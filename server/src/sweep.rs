@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use holdfast_state::{StoreError, Sweep};
 use parking_lot::{Condvar, Mutex};
-use store::{StoreError, Sweep};
 use tokio::sync::oneshot;
 
 use crate::exec::Work;
@@ -216,9 +216,9 @@ impl SweepWorker {
         let metrics = self.core.metrics.clone();
         let swept = self.sweep.step(self.options.batch_limit)?;
         if swept
-            == (store::Swept {
+            == (holdfast_state::Swept {
                 is_done: true,
-                ..store::Swept::default()
+                ..holdfast_state::Swept::default()
             })
         {
             return Ok(true);

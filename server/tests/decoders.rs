@@ -23,35 +23,35 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use http_body::{Body, Frame};
-use prost::Message;
-use proto::command::{Batch, Command, command::Op};
-use proto::etcd::etcdserverpb::compare::TargetUnion;
-use proto::etcd::etcdserverpb::request_op::Request;
-use proto::etcd::etcdserverpb::watch_request::RequestUnion;
-use proto::etcd::etcdserverpb::{
+use holdfast_proto::command::{Batch, Command, command::Op};
+use holdfast_proto::etcd::etcdserverpb::compare::TargetUnion;
+use holdfast_proto::etcd::etcdserverpb::request_op::Request;
+use holdfast_proto::etcd::etcdserverpb::watch_request::RequestUnion;
+use holdfast_proto::etcd::etcdserverpb::{
     CompactionRequest, Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp,
     TxnRequest, WatchCancelRequest, WatchCreateRequest, WatchProgressRequest, WatchRequest,
 };
-use server::config::Invocation;
-use server::data_dir::{DataDir, DataDirError, Identity};
-use server::etcd::watch::Call;
-use server::etcd::{Rpc, check, codec, parse_timeout};
-use server::exec::{Clock, Work};
-use server::login::Caller;
-use server::metrics::Metrics;
-use server::watch::{self, Hub};
-use store::engine::memory::MemoryEngine;
-use store::{BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Machine, Payload};
+use holdfast_server::config::Invocation;
+use holdfast_server::data_dir::{DataDir, DataDirError, Identity};
+use holdfast_server::etcd::watch::Call;
+use holdfast_server::etcd::{Rpc, check, codec, parse_timeout};
+use holdfast_server::exec::{Clock, Work};
+use holdfast_server::login::Caller;
+use holdfast_server::metrics::Metrics;
+use holdfast_server::watch::{self, Hub};
+use holdfast_state::engine::memory::MemoryEngine;
+use holdfast_state::{BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Machine, Payload};
+use http_body::{Body, Frame};
+use prost::Message;
 
-use testkit::fuzz::{fuzz, write_corpus};
+use holdfast_testkit::fuzz::{fuzz, write_corpus};
 
 /// Cases for each decoder that is quick.
 const CASES: u64 = 50_000;
 
 fn machine() -> Machine {
     let engine = Arc::new(MemoryEngine::new());
-    let mut machine = Machine::open(engine, store::Options::default()).unwrap();
+    let mut machine = Machine::open(engine, holdfast_state::Options::default()).unwrap();
     for key in ["a", "b", "b", "c"] {
         let put = PutRequest {
             key: key.into(),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use proto::etcd::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
+use holdfast_proto::etcd::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
 use tokio_rustls::rustls::ClientConfig;
 
 use crate::cli::{CLUSTER_HEADING, UsageError};

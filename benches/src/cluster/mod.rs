@@ -10,10 +10,10 @@ use std::time::Duration;
 use anyhow::{Error, Result, bail, ensure};
 use bytes::Bytes;
 use clap::builder::NonEmptyStringValueParser;
-use proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use proto::etcd::etcdserverpb::request_op::Request as Op;
-use proto::etcd::etcdserverpb::response_op::Response as Answered;
-use proto::etcd::etcdserverpb::{
+use holdfast_proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use holdfast_proto::etcd::etcdserverpb::request_op::Request as Op;
+use holdfast_proto::etcd::etcdserverpb::response_op::Response as Answered;
+use holdfast_proto::etcd::etcdserverpb::{
     Compare, DeleteRangeRequest, DeleteRangeResponse, PutRequest, RangeRequest, RangeResponse,
     RequestOp, StatusRequest, StatusResponse, TxnRequest, TxnResponse,
 };
@@ -437,7 +437,7 @@ fn processes(endpoints: &[Endpoint]) -> Vec<u32> {
 mod tests {
     use std::time::Duration;
 
-    use proto::etcd::etcdserverpb::StatusResponse;
+    use holdfast_proto::etcd::etcdserverpb::StatusResponse;
 
     use super::{Cost, Visit};
 

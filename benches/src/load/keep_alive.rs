@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use proto::etcd::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest};
+use holdfast_proto::etcd::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest};
 
 use crate::latency::Histogram;
 use crate::load::drive::{self, Place, Signals};

@@ -4,7 +4,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use proto::etcd::etcdserverpb::{
+use holdfast_proto::etcd::etcdserverpb::{
     MemberPromoteRequest, MemberPromoteResponse, StatusRequest, StatusResponse,
 };
 use rand::Rng as _;

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use prost::Message;
-use proto::etcd::etcdserverpb::{
+use holdfast_proto::etcd::etcdserverpb::{
     MemberAddRequest, MemberAddResponse, StatusRequest, StatusResponse,
 };
+use prost::Message;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::servers::server::{PATIENCE, Server, free_addresses};

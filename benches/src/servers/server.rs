@@ -244,7 +244,7 @@ impl Server {
 
 /// Addresses on this machine that stay free for the caller, also while its server is down.
 pub(crate) fn free_addresses<const COUNT: usize>() -> Result<[SocketAddr; COUNT]> {
-    let mut port = testkit::free_ports(u16::try_from(COUNT)?)? - 1;
+    let mut port = holdfast_testkit::free_ports(u16::try_from(COUNT)?)? - 1;
     Ok([(); COUNT].map(|()| {
         port += 1;
         (Ipv4Addr::LOCALHOST, port).into()

@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use bytes::BytesMut;
-use prost::Message;
-use proto::etcd::etcdserverpb::{
+use holdfast_proto::etcd::etcdserverpb::{
     AlarmRequest, CompactionRequest, DeleteRangeRequest, HashKvRequest, LeaseLeasesRequest,
     RangeRequest, RangeStreamResponse, StatusRequest,
 };
+use prost::Message;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::wire::{self, Answer, Channel, Endpoint, Method, framed, take_message};

@@ -59,8 +59,8 @@ pub(super) fn stamp(value: &mut [u8], number: u64) {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_proto::etcd::mvccpb;
     use prost::Message as _;
-    use proto::etcd::mvccpb;
 
     use super::{Event, stamp};
 

@@ -50,8 +50,8 @@ pub(crate) fn framed(message: &impl Message) -> Bytes {
 #[cfg(test)]
 mod tests {
     use bytes::BytesMut;
+    use holdfast_proto::etcd::etcdserverpb::CompactionRequest;
     use prost::Message as _;
-    use proto::etcd::etcdserverpb::CompactionRequest;
 
     use super::{framed, take_message};
 

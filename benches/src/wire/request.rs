@@ -1,13 +1,13 @@
 //! Requests encoded once; only key, value and revision are written anew for each call.
 
 use bytes::{Bytes, BytesMut};
-use prost::Message;
-use proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use proto::etcd::etcdserverpb::request_op::Request as Op;
-use proto::etcd::etcdserverpb::watch_request::RequestUnion;
-use proto::etcd::etcdserverpb::{
+use holdfast_proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use holdfast_proto::etcd::etcdserverpb::request_op::Request as Op;
+use holdfast_proto::etcd::etcdserverpb::watch_request::RequestUnion;
+use holdfast_proto::etcd::etcdserverpb::{
     Compare, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest, WatchRequest,
 };
+use prost::Message;
 use rand::Rng as _;
 use rand::rngs::SmallRng;
 
@@ -251,10 +251,10 @@ fn places(bytes: &[u8], pattern: &[u8]) -> Vec<usize> {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_proto::etcd::etcdserverpb::compare::TargetUnion;
+    use holdfast_proto::etcd::etcdserverpb::request_op::Request as Op;
+    use holdfast_proto::etcd::etcdserverpb::{PutRequest, RangeRequest, TxnRequest};
     use prost::Message as _;
-    use proto::etcd::etcdserverpb::compare::TargetUnion;
-    use proto::etcd::etcdserverpb::request_op::Request as Op;
-    use proto::etcd::etcdserverpb::{PutRequest, RangeRequest, TxnRequest};
     use rand::SeedableRng as _;
     use rand::rngs::SmallRng;
 

@@ -251,8 +251,8 @@ fn revision(header: &[u8]) -> Result<i64> {
 
 #[cfg(test)]
 mod tests {
-    use proto::etcd::etcdserverpb::{RangeResponse, ResponseHeader, WatchResponse};
-    use proto::etcd::mvccpb::{Event, KeyValue};
+    use holdfast_proto::etcd::etcdserverpb::{RangeResponse, ResponseHeader, WatchResponse};
+    use holdfast_proto::etcd::mvccpb::{Event, KeyValue};
 
     use super::{Answer, Scanner};
 

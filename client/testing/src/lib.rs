@@ -6,11 +6,11 @@ use std::panic::resume_unwind;
 use std::thread;
 use std::time::Duration;
 
-use proto::command::command::Op;
-use proto::etcd::etcdserverpb::CompactionRequest;
-use server::config::{Config, Invocation};
-use server::node::{Call, CallError};
-use server::{Running, logging};
+use holdfast_proto::command::command::Op;
+use holdfast_proto::etcd::etcdserverpb::CompactionRequest;
+use holdfast_server::config::{Config, Invocation};
+use holdfast_server::node::{Call, CallError};
+use holdfast_server::{Running, logging};
 
 /// How long anything here may take. Only a machine that hardly runs needs so long.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -44,7 +44,7 @@ impl Server {
     #[must_use = "the server stops when it is dropped"]
     pub fn start() -> Self {
         let running = aside(|| {
-            let running = server::start(config()).unwrap_or_else(|error| {
+            let running = holdfast_server::start(config()).unwrap_or_else(|error| {
                 panic!("the server did not start: {}", logging::chain(&error))
             });
             async {

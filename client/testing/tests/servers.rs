@@ -8,11 +8,11 @@ use std::process::Command;
 use std::{fs, thread};
 
 use holdfast_client::Client;
+use holdfast_proto::etcd::etcdserverpb::kv_client::KvClient;
+use holdfast_proto::etcd::etcdserverpb::{PutRequest, RangeRequest};
 use holdfast_testing::Server;
-use proto::etcd::etcdserverpb::kv_client::KvClient;
-use proto::etcd::etcdserverpb::{PutRequest, RangeRequest};
-use testkit::check;
-use testkit::eventually;
+use holdfast_testkit::check;
+use holdfast_testkit::eventually;
 use tokio::sync::Mutex;
 use tonic::transport::{Channel, Endpoint};
 
@@ -45,7 +45,9 @@ fn wait_for(what: &str, expected: usize, count: fn() -> usize) {
 fn ask(server: &Server, path: &str) -> TcpStream {
     let host = server.api().replace("http://", "");
     let mut stream = TcpStream::connect(&host).unwrap();
-    stream.set_read_timeout(Some(testkit::TIMEOUT)).unwrap();
+    stream
+        .set_read_timeout(Some(holdfast_testkit::TIMEOUT))
+        .unwrap();
     write!(
         stream,
         "GET {path} HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n\r\n"

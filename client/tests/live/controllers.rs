@@ -10,8 +10,8 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::JoinHandle;
 
 use super::servers::{self, Kind};
-use testkit::check;
-use testkit::eventually_async;
+use holdfast_testkit::check;
+use holdfast_testkit::eventually_async;
 
 type Number = Item<u32, u32>;
 
@@ -69,7 +69,8 @@ struct Process {
 fn start(client: &Client) -> Process {
     let runs = Arc::new(Runs::default());
     let (stop, stopped) = oneshot::channel();
-    let controller = Controller::new(client, "numbers").take_over_after(10 * testkit::TIMEOUT);
+    let controller =
+        Controller::new(client, "numbers").take_over_after(10 * holdfast_testkit::TIMEOUT);
     let work = runs.clone();
     let ended = tokio::spawn(async move {
         let reconcile = |item| copy(item, work.clone());
@@ -160,7 +161,7 @@ async fn it_also_stops_cleanly_if_it_loses_the_leadership_meanwhile() {
     for lease in client.leases().await.unwrap() {
         client.lease_revoke(lease).await.unwrap();
     }
-    let ended = tokio::time::timeout(testkit::TIMEOUT, process)
+    let ended = tokio::time::timeout(holdfast_testkit::TIMEOUT, process)
         .await
         .unwrap();
     assert_eq!(ended.unwrap(), Ok(()));

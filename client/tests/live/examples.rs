@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use super::servers::{self, Kind};
-use testkit::eventually;
+use holdfast_testkit::eventually;
 
 /// A running example; killed when it is dropped.
 struct Program(Child);
@@ -20,7 +20,7 @@ impl Drop for Program {
 
 /// Runs an example in a folder.
 fn run(name: &str, arguments: &[&str], folder: &Path) -> Program {
-    let mut command = Command::new(testkit::built("examples").join(name));
+    let mut command = Command::new(holdfast_testkit::built("examples").join(name));
     let command = command.args(arguments).current_dir(folder);
     Program(command.stdout(Stdio::piped()).spawn().unwrap())
 }

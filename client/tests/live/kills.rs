@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 
 use super::locks::Holders;
 use super::servers::{self, Kind};
-use testkit::eventually_async;
+use holdfast_testkit::eventually_async;
 
 const KILLS: usize = 50;
 
@@ -126,7 +126,7 @@ async fn fifty_killed_leaders_cost_no_change_and_give_no_lock_twice() {
         }
     };
     last.send_replace(now);
-    let told = tokio::time::timeout(testkit::TIMEOUT, reading)
+    let told = tokio::time::timeout(holdfast_testkit::TIMEOUT, reading)
         .await
         .unwrap()
         .unwrap();

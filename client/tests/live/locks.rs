@@ -8,7 +8,7 @@ use holdfast_client::{Client, Lock, Op, Txn};
 
 use super::kills::{Count, assert_passing};
 use super::servers::{self, Kind};
-use testkit::eventually_async;
+use holdfast_testkit::eventually_async;
 
 const NAME: &str = "locks/one";
 

@@ -1,7 +1,7 @@
 //! Real servers on this machine. etcd and Holdfast take the same flags.
 
 use holdfast_client::Client;
-use testkit::Cluster;
+use holdfast_testkit::Cluster;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -15,7 +15,7 @@ pub(crate) async fn start(kind: Kind, members: usize) -> (Cluster, Client) {
         .election_timeout(500)
         .flag("--heartbeat-interval=50");
     if kind == Kind::Etcd {
-        cluster.program = testkit::tool("etcd");
+        cluster.program = holdfast_testkit::tool("etcd");
     }
     cluster.start_all();
     let client = connect(&cluster).await;

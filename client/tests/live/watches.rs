@@ -26,7 +26,7 @@ async fn read_and_cut(server: String, prefix: &'static str) {
     });
     let mut next = 0;
     for cut in 0..CUTS {
-        let update = tokio::time::timeout(testkit::TIMEOUT, watch.next()).await;
+        let update = tokio::time::timeout(holdfast_testkit::TIMEOUT, watch.next()).await;
         let update = update.unwrap_or_else(|_| panic!("nothing after {next} and {cut} cuts"));
         match update.unwrap() {
             Update::Changes(events) => {

@@ -6,9 +6,9 @@ use holdfast_client::{
     Client, Code, Compare, CompareOp, Error, KeyValue, Keys, List, ListOptions, Op, OpAnswer,
     Options, Order, Outcome, PutOptions, Txn,
 };
-use proto::etcd::etcdserverpb::request_op::Request as OpRequest;
-use proto::etcd::etcdserverpb::response_op::Response as OpResponse;
-use proto::etcd::etcdserverpb::{
+use holdfast_proto::etcd::etcdserverpb::request_op::Request as OpRequest;
+use holdfast_proto::etcd::etcdserverpb::response_op::Response as OpResponse;
+use holdfast_proto::etcd::etcdserverpb::{
     DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
     ResponseOp, TxnResponse,
 };
@@ -18,7 +18,7 @@ use super::fake::{Asked, Server, header, kv, soon};
 
 /// An address where nobody listens.
 fn nobody() -> String {
-    format!("127.0.0.1:{}", testkit::free_port())
+    format!("127.0.0.1:{}", holdfast_testkit::free_port())
 }
 
 /// Two members, and a client that asks the first one first.

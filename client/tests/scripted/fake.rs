@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use holdfast_client::{Client, Options};
-use proto::etcd::etcdserverpb::kv_server::{Kv, KvServer};
-use proto::etcd::etcdserverpb::watch_request::RequestUnion;
-use proto::etcd::etcdserverpb::watch_server::{Watch, WatchServer};
-use proto::etcd::etcdserverpb::{
+use holdfast_proto::etcd::etcdserverpb::kv_server::{Kv, KvServer};
+use holdfast_proto::etcd::etcdserverpb::watch_request::RequestUnion;
+use holdfast_proto::etcd::etcdserverpb::watch_server::{Watch, WatchServer};
+use holdfast_proto::etcd::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
     PutResponse, RangeRequest, RangeResponse, RangeStreamResponse, ResponseHeader, TxnRequest,
     TxnResponse, WatchCreateRequest, WatchRequest, WatchResponse,
 };
-use proto::etcd::mvccpb::event::EventType;
-use proto::etcd::mvccpb::{Event, KeyValue};
+use holdfast_proto::etcd::mvccpb::event::EventType;
+use holdfast_proto::etcd::mvccpb::{Event, KeyValue};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};

@@ -6,8 +6,10 @@ use futures_util::FutureExt as _;
 use holdfast_client::{
     Client, Code, Error, Event, EventType, Keys, Update, Watch, WatchOptions, Why,
 };
-use proto::etcd::etcdserverpb::watch_request::RequestUnion;
-use proto::etcd::etcdserverpb::{RangeResponse, ResponseHeader, WatchCreateRequest, WatchResponse};
+use holdfast_proto::etcd::etcdserverpb::watch_request::RequestUnion;
+use holdfast_proto::etcd::etcdserverpb::{
+    RangeResponse, ResponseHeader, WatchCreateRequest, WatchResponse,
+};
 use tonic::Status;
 
 use super::fake::{CLUSTER, Server, WatchEnd, at, delete_event, header, kv, put_event, soon};
@@ -393,7 +395,7 @@ async fn dropping_a_watch_ends_its_stream() {
 async fn a_cache_is_ready_after_one_list_and_tells_what_it_cannot_read() {
     let mut server = Server::start().await;
     let client: Client = server.client().await;
-    let pod = |key, revision, value: &'static str| proto::etcd::mvccpb::KeyValue {
+    let pod = |key, revision, value: &'static str| holdfast_proto::etcd::mvccpb::KeyValue {
         value: value.into(),
         ..kv(key, revision)
     };
@@ -415,7 +417,7 @@ async fn a_cache_is_ready_after_one_list_and_tells_what_it_cannot_read() {
     assert_eq!(all, ["bad", "good"]);
     let before = cache.view();
     let (end, _) = server.accept_watch().await;
-    let changed = proto::etcd::mvccpb::Event {
+    let changed = holdfast_proto::etcd::mvccpb::Event {
         kv: Some(pod("a/bad", 11, "8")),
         ..put_event("a/bad", 11)
     };

@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    jepsen::cluster::command::main(std::env::args().skip(1).collect())
+    holdfast_jepsen::cluster::command::main(std::env::args().skip(1).collect())
 }

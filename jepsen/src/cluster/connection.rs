@@ -4,17 +4,17 @@ use std::error::Error as StdError;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{Client, Keys, Options};
-use proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use proto::etcd::etcdserverpb::lease_client::LeaseClient;
-use proto::etcd::etcdserverpb::request_op::Request;
-use proto::etcd::etcdserverpb::response_op::Response;
-use proto::etcd::etcdserverpb::{
+use holdfast_client::{Client, Keys, Options};
+use holdfast_proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use holdfast_proto::etcd::etcdserverpb::lease_client::LeaseClient;
+use holdfast_proto::etcd::etcdserverpb::request_op::Request;
+use holdfast_proto::etcd::etcdserverpb::response_op::Response;
+use holdfast_proto::etcd::etcdserverpb::{
     CompactionRequest, Compare, DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveRequest,
     LeaseRevokeRequest, LeaseTimeToLiveRequest, PutRequest, RangeRequest, RequestOp,
     ResponseHeader, TxnRequest,
 };
-use proto::etcd::mvccpb::KeyValue;
+use holdfast_proto::etcd::mvccpb::KeyValue;
 use tonic::{Code, ConnectError, Status};
 
 use super::history::Outcome;

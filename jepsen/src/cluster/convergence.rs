@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use client::raw::End;
-use client::{Client, Keys};
-use proto::etcd::etcdserverpb::HashKvRequest;
+use holdfast_client::raw::End;
+use holdfast_client::{Client, Keys};
+use holdfast_proto::etcd::etcdserverpb::HashKvRequest;
 use tokio::time::Instant;
 
 use super::connection::Connection;

@@ -233,7 +233,7 @@ fn urls(network: Option<&Network>, node: usize) -> anyhow::Result<(String, Strin
             format!("http://{address}:2380"),
         ));
     }
-    let first = testkit::free_ports(2)?;
+    let first = holdfast_testkit::free_ports(2)?;
     Ok((
         format!("http://127.0.0.1:{first}"),
         format!("http://127.0.0.1:{}", first + 1),
@@ -280,7 +280,7 @@ mod tests {
         };
         let (mut cluster, _world) = Cluster::new(&shape)?;
         cluster.forgive(0);
-        testkit::eventually("an alarm", || {
+        holdfast_testkit::eventually("an alarm", || {
             cluster.restart(&[0]).unwrap();
             !cluster.alarming.is_empty()
         });

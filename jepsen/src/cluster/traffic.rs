@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::etcd::mvccpb::Event;
-use proto::etcd::mvccpb::event::EventType;
+use holdfast_proto::etcd::mvccpb::Event;
+use holdfast_proto::etcd::mvccpb::event::EventType;
 use rand::{RngExt, SeedableRng};
 use tokio::task::JoinSet;
 use tokio::time::Instant;

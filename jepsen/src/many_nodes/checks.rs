@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
 
-use store::log::Log;
-use store::{LogId, Payload, Reader};
+use holdfast_state::log::Log;
+use holdfast_state::{LogId, Payload, Reader};
 
 use crate::ledger::Violation;
 use crate::sim::network::Promise;

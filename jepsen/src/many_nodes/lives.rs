@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use holdfast_server::node::Node;
+use holdfast_server::peer::Inbound;
+use holdfast_server::peer::greeting::{Greeter, Starts};
+use holdfast_server::peer::memory::Memory;
+use holdfast_server::raft::Beginning;
+use holdfast_state::level;
 use parking_lot::Mutex;
 use rand::{Rng, RngExt};
-use server::node::Node;
-use server::peer::Inbound;
-use server::peer::greeting::{Greeter, Starts};
-use server::peer::memory::Memory;
-use server::raft::Beginning;
-use store::level;
 
 use super::checks::Seen;
 use super::faults::Death;

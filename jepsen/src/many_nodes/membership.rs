@@ -8,12 +8,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_proto::command::member_change::{Add, Bootstrap, Change, Remove};
+use holdfast_proto::etcd::etcdserverpb::Member;
+use holdfast_server::node::Call;
+use holdfast_state::Members;
 use parking_lot::Mutex;
-use proto::command::member_change::{Add, Bootstrap, Change, Remove};
-use proto::etcd::etcdserverpb::Member;
 use rand::RngExt;
-use server::node::Call;
-use store::Members;
 
 use super::faults::Death;
 use super::{Event, Place, Plan, Report, Role, World, violation};

@@ -51,13 +51,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use holdfast_server::node::Node;
+use holdfast_state::Reader;
+use holdfast_state::engine::memory::MemoryEngine;
+use holdfast_state::fs::SimFs;
+use holdfast_state::log::Log;
 use parking_lot::Mutex;
 use rand::{Rng, RngExt};
-use server::node::Node;
-use store::Reader;
-use store::engine::memory::MemoryEngine;
-use store::fs::SimFs;
-use store::log::Log;
 
 use self::checks::{Checks, Seen};
 use self::faults::{Death, Fault, Way};
@@ -148,7 +148,7 @@ impl Place {
             ahead: Arc::default(),
             tasks: Tasks::default(),
             boots: 0,
-            newest_level: store::FEATURE_LEVEL,
+            newest_level: holdfast_state::FEATURE_LEVEL,
             shown: Arc::new(AtomicI64::new(1)),
             watched: Arc::new(AtomicI64::new(1)),
             life: None,

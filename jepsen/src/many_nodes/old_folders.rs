@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use store::engine::memory::MemoryEngine;
-use store::fs::SimFs;
+use holdfast_state::engine::memory::MemoryEngine;
+use holdfast_state::fs::SimFs;
 
 use super::faults::Death;
 use super::report::Plan;

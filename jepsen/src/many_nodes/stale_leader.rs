@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::command::command::Op;
-use proto::etcd::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
-use server::node::{Call, Node, Renewed};
+use holdfast_proto::command::command::Op;
+use holdfast_proto::etcd::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
+use holdfast_server::node::{Call, Node, Renewed};
 
 use super::faults::Fault;
 use super::report::Plan;

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use holdfast_proto::command::command::Op;
+use holdfast_proto::etcd::etcdserverpb::LeaseGrantRequest;
+use holdfast_server::node::{Call, Node, Renewed};
+use holdfast_state::Answer;
 use openraft_rt::{AsyncRuntime, Instant as _};
 use parking_lot::Mutex;
-use proto::command::command::Op;
-use proto::etcd::etcdserverpb::LeaseGrantRequest;
 use rand::RngExt;
-use server::node::{Call, Node, Renewed};
-use store::Answer;
 
 use crate::ledger::Violation;
 use crate::sim::{SimInstant, Simulation};

@@ -8,14 +8,14 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
+use holdfast_proto::etcd::etcdserverpb::WatchResponse;
+use holdfast_proto::etcd::mvccpb::event::EventType;
+use holdfast_proto::etcd::mvccpb::{Event, KeyValue};
+use holdfast_server::node::Node;
+use holdfast_server::watch::{Create, Events, Item, KeyRange, NoticeKind, Request, Stream, Taken};
 use openraft_rt::AsyncRuntime;
 use prost::Message;
-use proto::etcd::etcdserverpb::WatchResponse;
-use proto::etcd::mvccpb::event::EventType;
-use proto::etcd::mvccpb::{Event, KeyValue};
 use rand::RngExt;
-use server::node::Node;
-use server::watch::{Create, Events, Item, KeyRange, NoticeKind, Request, Stream, Taken};
 
 use crate::ledger::{Change, Version, Violation};
 use crate::sim::Simulation;

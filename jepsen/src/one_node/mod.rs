@@ -17,16 +17,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use holdfast_server::node::Node;
+use holdfast_server::peer::Inbound;
+use holdfast_server::peer::greeting::{Greeter, Starts};
+use holdfast_server::peer::memory::Memory;
+use holdfast_state::engine::memory::MemoryEngine;
+use holdfast_state::fs::SimFs;
+use holdfast_state::log::Log;
+use holdfast_state::{Machine, StateEngine, StoreError};
 use parking_lot::Mutex;
 use rand::{Rng, RngExt};
-use server::node::Node;
-use server::peer::Inbound;
-use server::peer::greeting::{Greeter, Starts};
-use server::peer::memory::Memory;
-use store::engine::memory::MemoryEngine;
-use store::fs::SimFs;
-use store::log::Log;
-use store::{Machine, StateEngine, StoreError};
 
 use crate::ledger::{Counts, Violation};
 use crate::sim::{Group, SimInstant, SimRng, Simulation, Step, Trace};
@@ -371,14 +371,14 @@ impl World {
         let greeter = Greeter::new(MEMBER, Starts::default(), Arc::new(memory), &inbound);
         let parts = sim_node::Parts {
             member: MEMBER,
-            beginning: server::raft::Beginning::New([MEMBER].into()),
+            beginning: holdfast_server::raft::Beginning::New([MEMBER].into()),
             disk: machinery::disk(self.disk.clone(), self.mutant, &self.syncs),
             engine: Arc::clone(&self.engine),
             log_options,
             store_options,
-            newest_level: store::FEATURE_LEVEL,
+            newest_level: holdfast_state::FEATURE_LEVEL,
             settings,
-            transport: Arc::new(server::peer::Alone),
+            transport: Arc::new(holdfast_server::peer::Alone),
             inbound,
             greeter: Arc::new(greeter),
             on_quarantine: Box::new(|_| {}),
@@ -553,6 +553,6 @@ impl World {
 /// The newest entry that the state on disk has applied.
 fn flushed_index(engine: &Arc<MemoryEngine>) -> Result<u64, StoreError> {
     let engine: Arc<dyn StateEngine> = Arc::clone(engine) as _;
-    let machine = Machine::open(engine, store::Options::default())?;
+    let machine = Machine::open(engine, holdfast_state::Options::default())?;
     Ok(machine.durable()?.map_or(0, |name| name.applied.index))
 }

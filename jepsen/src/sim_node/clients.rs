@@ -7,19 +7,19 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use openraft_rt::AsyncRuntime;
-use parking_lot::Mutex;
-use proto::command::command::Op;
-use proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use proto::etcd::etcdserverpb::request_op::Request;
-use proto::etcd::etcdserverpb::{
+use holdfast_proto::command::command::Op;
+use holdfast_proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use holdfast_proto::etcd::etcdserverpb::request_op::Request;
+use holdfast_proto::etcd::etcdserverpb::{
     CompactionRequest, Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp,
     ResponseHeader, TxnRequest,
 };
+use holdfast_server::node::{Call, CallError, Node};
+use holdfast_state::engine::memory::MemoryEngine;
+use holdfast_state::{Answer, Reader, Record, Refusal};
+use openraft_rt::AsyncRuntime;
+use parking_lot::Mutex;
 use rand::RngExt;
-use server::node::{Call, CallError, Node};
-use store::engine::memory::MemoryEngine;
-use store::{Answer, Reader, Record, Refusal};
 
 use crate::ledger::{Change, Ledger, Operation, OperationId, Outcome, Version, Violation};
 use crate::sim::{SimRng, Simulation};

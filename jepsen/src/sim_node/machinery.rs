@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use holdfast_server::exec::{Clock, Exec, Work};
+use holdfast_state::fs::{SimFs, WalFs};
 use openraft_rt::{AsyncRuntime, Instant};
 use parking_lot::Mutex;
 use rand::RngExt;
-use server::exec::{Clock, Exec, Work};
-use store::fs::{SimFs, WalFs};
 
 use crate::sim::{SimInstant, SimRng, Simulation};
 
@@ -113,7 +113,7 @@ pub(crate) fn disk(inner: SimFs, mutant: Option<Mutant>, syncs: &Arc<Syncs>) -> 
         }
         result
     };
-    store::fs::observed(Arc::new(inner), Arc::new(around))
+    holdfast_state::fs::observed(Arc::new(inner), Arc::new(around))
 }
 
 /// The syncs that writes wait for. Those of segments made ahead are not among them: when one fails, the segment

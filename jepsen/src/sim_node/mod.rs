@@ -8,18 +8,18 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use holdfast_server::metrics::Metrics;
+use holdfast_server::node::Node;
+use holdfast_server::peer::greeting::Greeter;
+use holdfast_server::peer::{Inbound, Transport};
+use holdfast_server::raft::{self, Beginning, NodeOptions, StartError};
+use holdfast_server::watch::{self, Hub};
+use holdfast_state::engine::memory::MemoryEngine;
+use holdfast_state::fs::WalFs;
+use holdfast_state::log::{Log, LogError, LogOptions, Recovered};
+use holdfast_state::{Machine, Reader, StateEngine, StoreError};
 use parking_lot::Mutex;
 use rand::RngExt;
-use server::metrics::Metrics;
-use server::node::Node;
-use server::peer::greeting::Greeter;
-use server::peer::{Inbound, Transport};
-use server::raft::{self, Beginning, NodeOptions, StartError};
-use server::watch::{self, Hub};
-use store::engine::memory::MemoryEngine;
-use store::fs::WalFs;
-use store::log::{Log, LogError, LogOptions, Recovered};
-use store::{Machine, Reader, StateEngine, StoreError};
 
 use self::machinery::{Tasks, VirtualClock};
 use crate::sim::{SimRng, Simulation};
@@ -93,7 +93,7 @@ pub(crate) struct Parts {
     pub(crate) disk: Arc<dyn WalFs>,
     pub(crate) engine: Arc<MemoryEngine>,
     pub(crate) log_options: LogOptions,
-    pub(crate) store_options: store::Options,
+    pub(crate) store_options: holdfast_state::Options,
     /// The newest level that its version knows.
     pub(crate) newest_level: u32,
     pub(crate) settings: Settings,
@@ -111,14 +111,14 @@ pub(crate) fn sizes(
     rng: &mut SimRng,
     member: u64,
     boot: u64,
-) -> (LogOptions, store::Options, Settings) {
+) -> (LogOptions, holdfast_state::Options, Settings) {
     let size = |rng: &mut SimRng, from: u32, to: u32| 1_u64 << rng.random_range(from..to);
     let log_options = LogOptions {
         segment_bytes: size(rng, 13, 17),
         tail_bytes: 1 << rng.random_range(8..20),
         ..LogOptions::new(CLUSTER, member)
     };
-    let store_options = store::Options {
+    let store_options = holdfast_state::Options {
         value_budget_bytes: 1 << rng.random_range(4..20),
     };
     let settings = Settings {
@@ -156,8 +156,8 @@ pub(crate) async fn start(parts: Parts, boot: &Mutex<Boot>) -> Result<Node, Boot
         watch::Options::default(),
         clock.clone(),
     );
-    server::exec::Exec::start(&*exec, "hub", Box::new(hub_worker));
-    server::exec::Exec::start(&*exec, "catch-up", Box::new(catch_up));
+    holdfast_server::exec::Exec::start(&*exec, "hub", Box::new(hub_worker));
+    holdfast_server::exec::Exec::start(&*exec, "catch-up", Box::new(catch_up));
     let options = NodeOptions {
         cluster_id: CLUSTER,
         member_id: parts.member,
@@ -173,9 +173,9 @@ pub(crate) async fn start(parts: Parts, boot: &Mutex<Boot>) -> Result<Node, Boot
         flush_log_bytes: parts.settings.flush_log_bytes,
         keep_log_bytes: parts.settings.keep_log_bytes,
         // Small steps, so that some lives end during a sweep.
-        sweep: server::sweep::Options {
+        sweep: holdfast_server::sweep::Options {
             batch_limit: 7,
-            ..server::sweep::Options::default()
+            ..holdfast_server::sweep::Options::default()
         },
         auto_compaction: None,
         compare_every: Some(Duration::from_secs(2)),

@@ -5,10 +5,11 @@
 use std::path::Path;
 
 use anyhow::ensure;
-use jepsen::cluster::{Conditions, Verdict, check_again, run};
+use holdfast_jepsen::cluster::{Conditions, Verdict, check_again, run};
 
 fn make(folder: &Path, seconds: u64, faults: &[&str]) -> anyhow::Result<Verdict> {
-    let mut conditions = Conditions::new(&testkit::tool("etcd"), testkit::seed())?;
+    let mut conditions =
+        Conditions::new(&holdfast_testkit::tool("etcd"), holdfast_testkit::seed())?;
     conditions.seconds = seconds;
     conditions.faults = faults.iter().map(|&name| name.to_owned()).collect();
     eprintln!("SEED={} {}", conditions.seed, conditions.title());
@@ -59,7 +60,8 @@ fn the_check_catches_a_cluster_whose_disks_do_not_sync() -> anyhow::Result<()> {
 #[ignore = "make test-long PARTS=controls"]
 fn a_cluster_without_its_own_network_allows_kills_but_no_partitions() -> anyhow::Result<()> {
     let folder = tempfile::tempdir()?;
-    let mut conditions = Conditions::new(&testkit::tool("etcd"), testkit::seed())?;
+    let mut conditions =
+        Conditions::new(&holdfast_testkit::tool("etcd"), holdfast_testkit::seed())?;
     conditions.seconds = 12;
     conditions.has_network = false;
     conditions.workload = "register".to_owned();

@@ -3,7 +3,7 @@
 //! `SEED` replays the choices (not the machine's timing), `RUNS` sets how many runs there are.
 
 use anyhow::ensure;
-use testkit::{from_env, seed, seeds};
+use holdfast_testkit::{from_env, seed, seeds};
 
 use super::{one_member, pass};
 

@@ -9,11 +9,11 @@ mod power_cut;
 mod read_only;
 
 use anyhow::ensure;
-use jepsen::cluster::{Conditions, Measures, run};
+use holdfast_jepsen::cluster::{Conditions, Measures, run};
 
 /// A single member with so much load that a write is always under way when a fault strikes.
 fn one_member(faults: &[&str], seed: u64) -> anyhow::Result<Conditions> {
-    let mut conditions = Conditions::new(&testkit::holdfast(), seed)?;
+    let mut conditions = Conditions::new(&holdfast_testkit::holdfast(), seed)?;
     conditions.nodes = 1;
     conditions.has_network = false;
     conditions.faults = faults.iter().map(|&name| name.to_owned()).collect();
@@ -28,7 +28,9 @@ fn one_member(faults: &[&str], seed: u64) -> anyhow::Result<Conditions> {
 /// Whether a test is left out because its faults cannot happen on this machine.
 fn is_skipped(conditions: &Conditions) -> bool {
     let reason = conditions.impossible();
-    reason.inspect(|reason| testkit::skip(reason)).is_some()
+    reason
+        .inspect(|reason| holdfast_testkit::skip(reason))
+        .is_some()
 }
 
 /// Makes a run that must pass. Returns its figures, and what the member logged.

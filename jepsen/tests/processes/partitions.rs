@@ -1,11 +1,11 @@
 //! A leader that is only partly cut off is replaced, so that writes through the other members go on.
 
-use jepsen::cluster::Conditions;
+use holdfast_jepsen::cluster::Conditions;
 
 use crate::{is_skipped, pass};
 
 fn survives(fault: &str) -> anyhow::Result<()> {
-    let mut conditions = Conditions::new(&testkit::holdfast(), testkit::seed())?;
+    let mut conditions = Conditions::new(&holdfast_testkit::holdfast(), holdfast_testkit::seed())?;
     conditions.faults = vec![fault.to_owned()];
     conditions.seconds = 5;
     conditions.rate = 100.0;

@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 
 use anyhow::ensure;
-use jepsen::cluster::run;
-use testkit::{from_env, seed, seeds};
+use holdfast_jepsen::cluster::run;
+use holdfast_testkit::{from_env, seed, seeds};
 
 use super::{is_skipped, one_member, pass};
 

@@ -4,7 +4,7 @@
 //! Needs root for the mount.
 
 use anyhow::ensure;
-use testkit::seed;
+use holdfast_testkit::seed;
 
 use super::{is_skipped, one_member, pass};
 

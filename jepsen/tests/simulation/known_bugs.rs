@@ -6,21 +6,21 @@
 
 use std::sync::Arc;
 
-use jepsen::many_nodes;
-use jepsen::one_node;
-use prost::Message;
-use proto::command::auth_change::Change;
-use proto::command::{AuthChange, Batch, Command, command::Op};
-use proto::etcd::authpb::User;
-use proto::etcd::etcdserverpb::request_op::Request;
-use proto::etcd::etcdserverpb::{
+use holdfast_jepsen::many_nodes;
+use holdfast_jepsen::one_node;
+use holdfast_proto::command::auth_change::Change;
+use holdfast_proto::command::{AuthChange, Batch, Command, command::Op};
+use holdfast_proto::etcd::authpb::User;
+use holdfast_proto::etcd::etcdserverpb::request_op::Request;
+use holdfast_proto::etcd::etcdserverpb::{
     AuthEnableRequest, AuthUserGrantRoleRequest, CompactionRequest, DeleteRangeRequest, PutRequest,
     RangeRequest, RequestOp, TxnRequest,
 };
-use store::engine::memory::MemoryEngine;
-use store::{
+use holdfast_state::engine::memory::MemoryEngine;
+use holdfast_state::{
     Answered, BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Machine, Payload, StateEngine, Sweep,
 };
+use prost::Message;
 
 /// A node alone, crashed at any step under these seeds.
 fn crash(seeds: std::ops::Range<u64>) -> one_node::Coverage {
@@ -132,7 +132,7 @@ impl Store {
 }
 
 fn open(engine: &Arc<MemoryEngine>) -> Machine {
-    Machine::open(engine.clone(), store::Options::default()).unwrap()
+    Machine::open(engine.clone(), holdfast_state::Options::default()).unwrap()
 }
 
 /// #17780: a crash in a compaction that removed the newest revision took the revision back.

@@ -8,11 +8,11 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use jepsen::ledger::Violation;
-use jepsen::many_nodes::{
+use holdfast_jepsen::ledger::Violation;
+use holdfast_jepsen::many_nodes::{
     Plan, Report, membership, run, run_slow, run_with_refusals, stale_leader,
 };
-use testkit::{from_env, seed, seeds};
+use holdfast_testkit::{from_env, seed, seeds};
 
 /// The default number of runs.
 const SEEDS: u64 = 20;

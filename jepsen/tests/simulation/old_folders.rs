@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use jepsen::many_nodes::Plan;
-use jepsen::many_nodes::old_folders::{Case, run, run_to_the_return};
-use testkit::from_env;
+use holdfast_jepsen::many_nodes::Plan;
+use holdfast_jepsen::many_nodes::old_folders::{Case, run, run_to_the_return};
+use holdfast_testkit::from_env;
 
 /// Runs of each combination. `RUNS=100` plays each a hundred times; `ONLY="folder Lost, third member Behind"` plays only those
 /// that are so named.
@@ -25,7 +25,11 @@ struct Ends {
 /// Plays each case with so many seeds. If losses are not expected, the first one ends it.
 fn play(cases: &[Case], seeds: u64, may_lose: bool) -> BTreeMap<usize, Ends> {
     // Not every seed shows a loss, so that test keeps the seeds that do.
-    let first = if may_lose { 1 } else { testkit::seed() };
+    let first = if may_lose {
+        1
+    } else {
+        holdfast_testkit::seed()
+    };
     let next = AtomicU64::new(0);
     let ends = Mutex::new(BTreeMap::<usize, Ends>::new());
     let is_over = AtomicBool::new(false);
@@ -101,7 +105,7 @@ fn a_replaced_folder_loses_writes_if_no_running_member_can_notice_it() {
 #[test]
 fn a_returning_leader_does_not_join_members_that_lost_its_writes() {
     for case in Case::all().filter(Case::may_lose) {
-        for seed in testkit::each_seed(3) {
+        for seed in holdfast_testkit::each_seed(3) {
             let is_told = from_env("TELL").is_some();
             let end = run_to_the_return(Plan { seed, is_told }, case);
             end.unwrap_or_else(|violation| panic!("{case}, seed {seed}: {violation}"));

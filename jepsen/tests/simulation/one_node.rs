@@ -6,8 +6,8 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use jepsen::one_node::{Coverage, Mutant, Plan, run};
-use testkit::{from_env, seeds};
+use holdfast_jepsen::one_node::{Coverage, Mutant, Plan, run};
+use holdfast_testkit::{from_env, seeds};
 
 /// Crashes of one run. Damage done in one life shows in a later one.
 const CRASHES: u32 = 12;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use jepsen::sim::{Group, JoinError, Panicked, Simulation, Step, Trace};
+use holdfast_jepsen::sim::{Group, JoinError, Panicked, Simulation, Step, Trace};
 use openraft_rt::testing::Suite;
 use openraft_rt::{AsyncRuntime, Instant, Mpsc, MpscReceiver, MpscSender};
 use parking_lot::Mutex;

@@ -152,7 +152,9 @@ fn disabled(values: &Values) -> Result<Vec<Plugin>, ConfigError> {
 }
 
 /// The flags `--oidc-*`, as one entry of `--authentication-config`.
-fn oidc(values: &Values) -> Result<Option<machinery::access::claims::Settings>, ConfigError> {
+fn oidc(
+    values: &Values,
+) -> Result<Option<holdfast_machinery::access::claims::Settings>, ConfigError> {
     let (url, client) = (
         values.text("oidc-issuer-url"),
         values.text("oidc-client-id"),

@@ -2,11 +2,11 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use proto::command::AuthChange;
-use proto::command::auth_change::Change;
-use proto::command::command::Op;
-use proto::etcd::authpb::User;
-use proto::etcd::etcdserverpb::{
+use holdfast_proto::command::AuthChange;
+use holdfast_proto::command::auth_change::Change;
+use holdfast_proto::command::command::Op;
+use holdfast_proto::etcd::authpb::User;
+use holdfast_proto::etcd::etcdserverpb::{
     AuthDisableRequest, AuthEnableRequest, AuthEnableResponse, AuthRoleAddRequest,
     AuthRoleDeleteRequest, AuthRoleGetRequest, AuthRoleGetResponse, AuthRoleGrantPermissionRequest,
     AuthRoleListRequest, AuthRoleListResponse, AuthRoleRevokePermissionRequest, AuthStatusRequest,
@@ -14,8 +14,8 @@ use proto::etcd::etcdserverpb::{
     AuthUserGetRequest, AuthUserGetResponse, AuthUserGrantRoleRequest, AuthUserListRequest,
     AuthUserListResponse, AuthUserRevokeRoleRequest, AuthenticateRequest, AuthenticateResponse,
 };
-use store::auth::{Asked, Denial, has_no_password};
-use store::{Answer, Refusal};
+use holdfast_state::auth::{Asked, Denial, has_no_password};
+use holdfast_state::{Answer, Refusal};
 
 use super::error::{self, Status};
 use super::{Context, Outcome, Service, kv};
@@ -169,7 +169,7 @@ pub(super) async fn authenticate(
         // The password may have waited for longer than a request may take.
         let timeout = service.options.request_timeout;
         let call = Call::of(Caller::checked(&name, revision), timeout);
-        let login = Op::Login(proto::command::Login { token: hash.into() });
+        let login = Op::Login(holdfast_proto::command::Login { token: hash.into() });
         match node.propose(&call, login).await {
             Ok(Answer::Auth(mut header)) => {
                 kv::complete(service, &mut header);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::stream;
-use store::Chosen;
+use holdfast_state::Chosen;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::codec::{List, Pieces, RangeFrame};

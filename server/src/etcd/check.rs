@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, HashSet};
 use std::ops::Bound;
 
-use prost::encoding::encoded_len_varint;
-use proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
-use proto::etcd::etcdserverpb::request_op::Request;
-use proto::etcd::etcdserverpb::{
+use holdfast_proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
+use holdfast_proto::etcd::etcdserverpb::request_op::Request;
+use holdfast_proto::etcd::etcdserverpb::{
     DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
+use prost::encoding::encoded_len_varint;
 
 use super::error::{self, Status};
 
@@ -286,7 +286,7 @@ fn writes(ops: &[RequestOp]) -> Result<Writes<'_>, Status> {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use proto::etcd::etcdserverpb::Compare;
+    use holdfast_proto::etcd::etcdserverpb::Compare;
 
     use super::*;
 

@@ -2,13 +2,13 @@
 //!
 //! Checks that depend on the network are made here. All other checks are made where the command is applied.
 
-use proto::command::member_change::{Add, Change, Promote, Remove, Update};
-use proto::etcd::etcdserverpb::{
+use holdfast_proto::command::member_change::{Add, Change, Promote, Remove, Update};
+use holdfast_proto::etcd::etcdserverpb::{
     Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
     MemberPromoteRequest, MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse,
     MemberUpdateRequest, MemberUpdateResponse,
 };
-use store::Answer;
+use holdfast_state::Answer;
 
 use super::error::{self, Status};
 use super::kv;

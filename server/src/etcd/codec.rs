@@ -10,13 +10,13 @@ use std::task::{Context, Poll, ready};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use futures_util::Stream;
+use holdfast_proto::etcd::etcdserverpb::ResponseHeader;
+use holdfast_state::Record;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue, Response};
 use http_body::{Frame, SizeHint};
 use http_body_util::BodyExt;
 use prost::Message;
-use proto::etcd::etcdserverpb::ResponseHeader;
-use store::Record;
 use tonic::Code;
 
 use super::error::{self, Status};
@@ -523,8 +523,8 @@ fn put_varint(buffer: &mut BytesMut, mut value: u64) {
 mod tests {
     use std::collections::VecDeque;
 
-    use proto::etcd::etcdserverpb::{RangeResponse, RangeStreamResponse};
-    use store::record::Fields;
+    use holdfast_proto::etcd::etcdserverpb::{RangeResponse, RangeStreamResponse};
+    use holdfast_state::record::Fields;
     use tonic::Code;
 
     use futures_util::stream;

@@ -2,10 +2,10 @@
 
 use std::time::Instant;
 
+use holdfast_proto::etcd::etcdserverpb::{DefragmentRequest, DefragmentResponse};
+use holdfast_state::engine::REWRITE_STEP;
+use holdfast_state::{StoreError, Sweep};
 use parking_lot::Mutex;
-use proto::etcd::etcdserverpb::{DefragmentRequest, DefragmentResponse};
-use store::engine::REWRITE_STEP;
-use store::{StoreError, Sweep};
 use tokio::sync::watch::{self, Receiver};
 
 use super::error::{self, Status};

@@ -6,14 +6,14 @@ use std::task::{Poll, ready};
 
 use bytes::Bytes;
 use futures_util::stream;
-use proto::etcd::etcdserverpb::request_op::Request as Operation;
-use proto::etcd::etcdserverpb::{PutRequest, RangeRequest, ResponseHeader, TxnRequest};
-use proto::etcd::mvccpb::KeyValue;
-use proto::etcd::v3electionpb::{
+use holdfast_proto::etcd::etcdserverpb::request_op::Request as Operation;
+use holdfast_proto::etcd::etcdserverpb::{PutRequest, RangeRequest, ResponseHeader, TxnRequest};
+use holdfast_proto::etcd::mvccpb::KeyValue;
+use holdfast_proto::etcd::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
     ProclaimResponse, ResignRequest, ResignResponse,
 };
-use store::auth::Asked;
+use holdfast_state::auth::Asked;
 use tokio::sync::mpsc;
 
 use super::error::{self, Status};

@@ -7,9 +7,9 @@ use std::borrow::Cow;
 use std::convert::Infallible;
 use std::fmt::Write as _;
 
+use holdfast_state::answer::Refusal;
+use holdfast_state::auth::Denial;
 use http::HeaderValue;
-use store::answer::Refusal;
-use store::auth::Denial;
 use tonic::Code;
 
 use super::Rpc;

@@ -4,18 +4,18 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use proto::command::command::Op;
-use proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
-use proto::etcd::etcdserverpb::request_op::Request as Operation;
-use proto::etcd::etcdserverpb::response_op::Response as Answered;
-use proto::etcd::etcdserverpb::{
+use holdfast_proto::command::command::Op;
+use holdfast_proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use holdfast_proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
+use holdfast_proto::etcd::etcdserverpb::request_op::Request as Operation;
+use holdfast_proto::etcd::etcdserverpb::response_op::Response as Answered;
+use holdfast_proto::etcd::etcdserverpb::{
     Compare, DeleteRangeRequest, LeaseGrantRequest, RangeRequest, RangeResponse, RequestOp,
     ResponseHeader, TxnRequest, TxnResponse,
 };
-use proto::etcd::mvccpb::{Event, KeyValue};
-use store::auth::Asked;
-use store::{Answer, Record};
+use holdfast_proto::etcd::mvccpb::{Event, KeyValue};
+use holdfast_state::auth::Asked;
+use holdfast_state::{Answer, Record};
 
 use super::error::{self, Status};
 use super::guard::Guard;
@@ -254,7 +254,7 @@ pub(super) fn found(answer: &TxnResponse, place: usize) -> &[KeyValue] {
 
 /// Whether an event is the end of a key.
 pub(super) fn is_delete(event: &Event) -> bool {
-    event.r#type == proto::etcd::mvccpb::event::EventType::Delete as i32
+    event.r#type == holdfast_proto::etcd::mvccpb::event::EventType::Delete as i32
 }
 
 /// One watcher of one range.

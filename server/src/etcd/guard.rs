@@ -6,10 +6,10 @@
 //! Some objects end with a lease, so the API's leases are guarded, too. Their ids are negative; the ids that are chosen
 //! for etcd's clients are positive. A client may put a key of its own under such a lease: only that key ends early.
 
-use proto::etcd::etcdserverpb::request_op::Request;
-use proto::etcd::etcdserverpb::{DeleteRangeRequest, RequestOp, TxnRequest};
-use store::Reader;
-use store::mvcc::range::Selection;
+use holdfast_proto::etcd::etcdserverpb::request_op::Request;
+use holdfast_proto::etcd::etcdserverpb::{DeleteRangeRequest, RequestOp, TxnRequest};
+use holdfast_state::Reader;
+use holdfast_state::mvcc::range::Selection;
 
 use super::error::{self, Status};
 use super::{Rpc, Rule};
@@ -163,14 +163,15 @@ impl Guard {
 
 #[cfg(test)]
 mod tests {
-    use proto::etcd::etcdserverpb::PutRequest;
+    use holdfast_proto::etcd::etcdserverpb::PutRequest;
 
     use super::*;
 
     /// The guard of an administrator on an empty store.
     fn guard(enforcement: Enforcement) -> Guard {
-        let engine = std::sync::Arc::new(store::engine::memory::MemoryEngine::new());
-        let machine = store::Machine::open(engine, store::Options::default()).unwrap();
+        let engine = std::sync::Arc::new(holdfast_state::engine::memory::MemoryEngine::new());
+        let machine =
+            holdfast_state::Machine::open(engine, holdfast_state::Options::default()).unwrap();
         Guard::new(
             machine.reader(),
             enforcement,

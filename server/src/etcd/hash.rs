@@ -1,6 +1,8 @@
 //! `HashKV` and `Hash`: a hash of four bytes over what a member holds.
 
-use proto::etcd::etcdserverpb::{HashKvRequest, HashKvResponse, HashRequest, HashResponse};
+use holdfast_proto::etcd::etcdserverpb::{
+    HashKvRequest, HashKvResponse, HashRequest, HashResponse,
+};
 
 use super::error::{self, Status};
 use super::kv::fault;

@@ -3,8 +3,8 @@
 use std::future::{pending, ready};
 
 use futures_util::{StreamExt as _, stream};
-use proto::health::health_check_response::ServingStatus;
-use proto::health::{HealthCheckRequest, HealthCheckResponse};
+use holdfast_proto::health::health_check_response::ServingStatus;
+use holdfast_proto::health::{HealthCheckRequest, HealthCheckResponse};
 
 use super::error::{self, Status};
 use super::{Context, Outcome, Rpc, Service, codec};

@@ -4,16 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use prost::Message;
-use proto::command::command::Op;
-use proto::etcd::etcdserverpb::range_request::SortTarget;
-use proto::etcd::etcdserverpb::{
+use holdfast_proto::command::command::Op;
+use holdfast_proto::etcd::etcdserverpb::range_request::SortTarget;
+use holdfast_proto::etcd::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, ResponseHeader, TxnRequest,
     TxnResponse,
 };
-use store::auth::Asked;
-use store::mvcc::range::Selection;
-use store::{Answer, Chosen, View};
+use holdfast_state::auth::Asked;
+use holdfast_state::mvcc::range::Selection;
+use holdfast_state::{Answer, Chosen, View};
+use prost::Message;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::big_list::BigList;
@@ -28,7 +28,7 @@ use crate::node::{CallError, Node};
 /// How many keys a transaction may look at. It takes about a second, and no other write is applied meanwhile.
 const MOST_KEYS_OF_TXN: u64 = 10_000_000;
 
-/// The most work of a shard for one read, in the units of [`store::Reader::range_within`]: a few milliseconds.
+/// The most work of a shard for one read, in the units of [`holdfast_state::Reader::range_within`]: a few milliseconds.
 pub(super) const SHORT_READ: u64 = 10_000;
 
 /// Answers `Range`.
@@ -396,7 +396,7 @@ pub(super) fn complete(service: &Service, header: &mut Option<ResponseHeader>) {
 
 /// For the slow-request log: what the transaction is about.
 fn first_key(request: &TxnRequest) -> Bytes {
-    use proto::etcd::etcdserverpb::request_op::Request;
+    use holdfast_proto::etcd::etcdserverpb::request_op::Request;
     if let Some(compare) = request.compare.first() {
         return compare.key.clone();
     }
@@ -409,7 +409,7 @@ fn first_key(request: &TxnRequest) -> Bytes {
 }
 
 /// Stops the node, because its store cannot be read. Returns the error for the client.
-pub(super) fn fault(node: &Node, error: &store::StoreError) -> Status {
+pub(super) fn fault(node: &Node, error: &holdfast_state::StoreError) -> Status {
     node.stop_for(format!(
         "the store cannot be read: {}",
         logging::chain(error)

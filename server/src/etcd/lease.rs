@@ -7,16 +7,16 @@ use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use futures_util::Stream;
-use prost::Message as _;
-use proto::command::command::Op;
-use proto::etcd::etcdserverpb::{
+use holdfast_proto::command::command::Op;
+use holdfast_proto::etcd::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
     LeaseLeasesResponse, LeaseRevokeRequest, LeaseStatus, LeaseTimeToLiveRequest,
     LeaseTimeToLiveResponse, ResponseHeader,
 };
-use store::Answer;
-use store::auth::Asked;
-use store::leases::MAX_TTL;
+use holdfast_state::Answer;
+use holdfast_state::auth::Asked;
+use holdfast_state::leases::MAX_TTL;
+use prost::Message as _;
 
 use super::codec::{self, Inbound};
 use super::error::{self, Status};
@@ -137,7 +137,7 @@ impl Service {
         &self,
         call: &Call,
         mut request: LeaseGrantRequest,
-    ) -> Result<proto::etcd::etcdserverpb::LeaseGrantResponse, Status> {
+    ) -> Result<holdfast_proto::etcd::etcdserverpb::LeaseGrantResponse, Status> {
         if request.ttl > MAX_TTL {
             return Err(error::LEASE_TTL_TOO_LARGE);
         }

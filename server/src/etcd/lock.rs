@@ -5,10 +5,12 @@
 //! transaction. That also fences off an old holder (docs/guarantees.md).
 
 use bytes::Bytes;
-use proto::etcd::etcdserverpb::request_op::Request as Operation;
-use proto::etcd::etcdserverpb::response_op::Response;
-use proto::etcd::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest};
-use proto::etcd::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
+use holdfast_proto::etcd::etcdserverpb::request_op::Request as Operation;
+use holdfast_proto::etcd::etcdserverpb::response_op::Response;
+use holdfast_proto::etcd::etcdserverpb::{
+    DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest,
+};
+use holdfast_proto::etcd::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 
 use super::error::{self, Status};
 use super::follow::{self, Inside};

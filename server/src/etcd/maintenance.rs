@@ -1,14 +1,14 @@
 //! The Maintenance service: the status of this member, alarms, moves of leadership, and what it says to downgrades.
 
-use proto::command::command::Op;
-use proto::etcd::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcd::etcdserverpb::downgrade_request::DowngradeAction;
-use proto::etcd::etcdserverpb::{
+use holdfast_proto::command::command::Op;
+use holdfast_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
+use holdfast_proto::etcd::etcdserverpb::downgrade_request::DowngradeAction;
+use holdfast_proto::etcd::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DowngradeInfo, DowngradeRequest,
     DowngradeResponse, MoveLeaderRequest, MoveLeaderResponse, StatusRequest, StatusResponse,
 };
-use store::Answer;
-use store::auth::Asked;
+use holdfast_state::Answer;
+use holdfast_state::auth::Asked;
 
 use super::error::{self, Status};
 use super::{Context, Outcome, Service, kv};

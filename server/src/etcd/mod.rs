@@ -39,12 +39,12 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt as _};
+use holdfast_machinery::access::MASTERS;
+use holdfast_proto::etcd::etcdserverpb::Member;
+use holdfast_state::auth::Asked;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Method as HttpMethod, Request, Response, Version};
-use machinery::access::MASTERS;
 use prost::Message;
-use proto::etcd::etcdserverpb::Member;
-use store::auth::Asked;
 use tokio::sync::Semaphore;
 use tokio::sync::watch::Receiver;
 use tonic::Code;

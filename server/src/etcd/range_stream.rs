@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use futures_util::stream;
-use proto::etcd::etcdserverpb::RangeRequest;
-use store::{Reader, Record, Refusal, StoreError, View};
+use holdfast_proto::etcd::etcdserverpb::RangeRequest;
+use holdfast_state::{Reader, Record, Refusal, StoreError, View};
 
 use super::codec::{List, Pieces, RangeFrame};
 use super::error::{self, Status};
@@ -140,7 +140,7 @@ type Read<T> = Result<Result<Option<T>, Refusal>, StoreError>;
 struct Pages {
     view: Arc<View>,
     /// Holds a past revision, so that a compaction does not remove what later pages need.
-    pin: Option<store::Pin>,
+    pin: Option<holdfast_state::Pin>,
     /// The rest of the range: its key moves forward with each page.
     request: RangeRequest,
     /// Keys in the range.
@@ -226,19 +226,19 @@ impl Pages {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_proto::command::command::Op;
+    use holdfast_proto::command::{Batch, Command};
+    use holdfast_proto::etcd::etcdserverpb::{CompactionRequest, DeleteRangeRequest, PutRequest};
+    use holdfast_state::engine::memory::MemoryEngine;
+    use holdfast_state::{BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Machine, Payload};
     use prost::Message;
-    use proto::command::command::Op;
-    use proto::command::{Batch, Command};
-    use proto::etcd::etcdserverpb::{CompactionRequest, DeleteRangeRequest, PutRequest};
-    use store::engine::memory::MemoryEngine;
-    use store::{BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Machine, Payload};
 
     use super::*;
 
     /// A store with these values under keys that count up.
     fn machine(values: impl IntoIterator<Item = usize>) -> Machine {
         let engine = Arc::new(MemoryEngine::new());
-        let mut machine = Machine::open(engine, store::Options::default()).unwrap();
+        let mut machine = Machine::open(engine, holdfast_state::Options::default()).unwrap();
         let puts = values.into_iter().enumerate().map(|(number, length)| {
             Op::Put(PutRequest {
                 key: format!("k{number:05}").into(),
@@ -382,7 +382,7 @@ mod tests {
             })],
         );
         reader.engine().flush().unwrap();
-        let mut sweep = store::Sweep::new(reader.clone());
+        let mut sweep = holdfast_state::Sweep::new(reader.clone());
         assert_eq!(sweep.raise_horizon().unwrap(), past);
         while !sweep.step(1000).unwrap().is_done {}
         reader.engine().compact_all().unwrap();

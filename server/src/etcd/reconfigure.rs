@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use store::Members;
+use holdfast_state::Members;
 
 use super::error::{self, Status};
 use crate::node::{PeerStatus, SeenByLeader};
@@ -109,7 +109,7 @@ fn quorum(members: usize) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use proto::etcd::etcdserverpb::Member;
+    use holdfast_proto::etcd::etcdserverpb::Member;
 
     use super::*;
 

@@ -11,11 +11,11 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use futures_util::stream;
-use proto::etcd::etcdserverpb::{Member, SnapshotRequest, SnapshotResponse};
+use holdfast_proto::etcd::etcdserverpb::{Member, SnapshotRequest, SnapshotResponse};
+use holdfast_state::StoreError;
+use holdfast_state::etcd::export::{self, ExportError};
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
-use store::StoreError;
-use store::etcd::export::{self, ExportError};
 use tokio::sync::mpsc::{Sender, channel};
 
 use super::error::{self, Status};

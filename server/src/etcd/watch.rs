@@ -9,11 +9,13 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use bytes::{BufMut, Bytes, BytesMut};
+use holdfast_proto::etcd::etcdserverpb::watch_create_request::FilterType;
+use holdfast_proto::etcd::etcdserverpb::watch_request::RequestUnion;
+use holdfast_proto::etcd::etcdserverpb::{
+    ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse,
+};
 use prost::Message;
 use prost::encoding::{encode_varint, encoded_len_varint};
-use proto::etcd::etcdserverpb::watch_create_request::FilterType;
-use proto::etcd::etcdserverpb::watch_request::RequestUnion;
-use proto::etcd::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse};
 
 use super::codec::{self, Inbound};
 use super::error::{self, Status};

@@ -1,6 +1,6 @@
 //! What the health endpoints conclude from a look at the node, in etcd's words.
 
-use proto::etcd::etcdserverpb::AlarmType;
+use holdfast_proto::etcd::etcdserverpb::AlarmType;
 
 /// What a look at the node found. A read that was not asked for counts as good.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use machinery::json::{Value, json};
+use holdfast_machinery::json::{Value, json};
 use ring::hmac;
 
 use crate::config::duration;

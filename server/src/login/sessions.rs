@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use holdfast_state::LoginChange;
 use parking_lot::RwLock;
 use ring::digest::{Digest, SHA256, digest};
 use ring::rand::{SecureRandom as _, SystemRandom};
-use store::LoginChange;
 
 use super::jwt::Claims;
 

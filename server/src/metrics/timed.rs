@@ -6,10 +6,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use store::StoreError;
-use store::engine::{Batch, Family, StateEngine, Verified, VerifyFrom, Visitor};
-use store::fs::{self, WalFs};
-use store::snapshot::Checkpoint;
+use holdfast_state::StoreError;
+use holdfast_state::engine::{Batch, Family, StateEngine, Verified, VerifyFrom, Visitor};
+use holdfast_state::fs::{self, WalFs};
+use holdfast_state::snapshot::Checkpoint;
 use tokio::sync::oneshot;
 
 use super::Metrics;
@@ -200,8 +200,8 @@ impl<E: StateEngine> StateEngine for TimedEngine<E> {
 
 #[cfg(test)]
 mod tests {
-    use store::engine::memory::MemoryEngine;
-    use store::fs::RealFs;
+    use holdfast_state::engine::memory::MemoryEngine;
+    use holdfast_state::fs::RealFs;
 
     use super::*;
     use crate::exec::SystemClock;

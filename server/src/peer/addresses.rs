@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use holdfast_proto::etcd::etcdserverpb::Member;
 use parking_lot::RwLock;
-use proto::etcd::etcdserverpb::Member;
 
 /// How many members are remembered that only others know. A member that answers wrongly must not fill the memory.
 const INTRODUCED: usize = 1000;

@@ -8,7 +8,7 @@ use std::future::ready;
 use std::sync::Arc;
 
 use futures_util::{FutureExt as _, StreamExt as _};
-use proto::peer::{
+use holdfast_proto::peer::{
     AppendReply, AppendRequest, ForwardReply, ForwardRequest, HashReply, HashRequest, HealthReply,
     HealthRequest, HelloReply, HelloRequest, LeasesReply, LeasesRequest, ReadIndexReply,
     ReadIndexRequest, SnapshotReply, SnapshotRequest, TransferLeaderReply, TransferLeaderRequest,

@@ -14,7 +14,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
-use proto::peer::{HelloReply, HelloRequest, LogId, Remembered};
+use holdfast_proto::peer::{HelloReply, HelloRequest, LogId, Remembered};
 
 use super::authorization::Standing;
 use super::memory::{Memory, Own, REPLACE};

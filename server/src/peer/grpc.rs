@@ -9,15 +9,15 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use futures_util::{Stream, StreamExt as _};
-use parking_lot::Mutex;
-use prometheus::{Histogram, IntCounter};
-use proto::peer::peer_client::PeerClient;
-use proto::peer::{
+use holdfast_proto::peer::peer_client::PeerClient;
+use holdfast_proto::peer::{
     AppendReply, AppendRequest, ForwardReply, ForwardRequest, HashReply, HashRequest, HealthReply,
     HealthRequest, HelloReply, HelloRequest, LeasesReply, LeasesRequest, MembersReply,
     MembersRequest, ReadIndexReply, ReadIndexRequest, SnapshotReply, SnapshotRequest,
     TransferLeaderReply, TransferLeaderRequest, VoteReply, VoteRequest,
 };
+use parking_lot::Mutex;
+use prometheus::{Histogram, IntCounter};
 use tokio::sync::watch;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::{Code, Request, Status, Streaming};

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_proto::etcd::etcdserverpb::Member;
 use parking_lot::Mutex;
-use proto::etcd::etcdserverpb::Member;
 use tokio::sync::Semaphore;
 
 use super::addresses::Addresses;

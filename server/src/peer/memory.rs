@@ -15,10 +15,10 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use holdfast_proto::peer::{LogId, Remembered};
+use holdfast_state::fs::{BLOCK, WalFs};
 use parking_lot::Mutex;
-use proto::peer::{LogId, Remembered};
 use serde::{Deserialize, Serialize};
-use store::fs::{BLOCK, WalFs};
 use tokio::sync::oneshot;
 
 use crate::exec::{Queue, Work};
@@ -395,7 +395,7 @@ impl Work for MemoryWorker {
 
 #[cfg(test)]
 mod tests {
-    use store::fs::SimFs;
+    use holdfast_state::fs::SimFs;
 
     use super::*;
 

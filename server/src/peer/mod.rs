@@ -21,7 +21,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::Stream;
-use proto::peer::{
+use holdfast_proto::peer::{
     AppendReply, AppendRequest, ForwardReply, ForwardRequest, HashReply, HashRequest, HealthReply,
     HealthRequest, HelloReply, HelloRequest, LeasesReply, LeasesRequest, ReadIndexReply,
     ReadIndexRequest, SnapshotReply, SnapshotRequest, TransferLeaderReply, TransferLeaderRequest,

@@ -12,16 +12,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _};
-use http::{Request as HttpRequest, Response as HttpResponse, StatusCode, Version};
-use http_body_util::BodyExt as _;
-use parking_lot::Mutex;
-use proto::peer::peer_server::{Peer as Protocol, PeerServer};
-use proto::peer::{
+use holdfast_proto::peer::peer_server::{Peer as Protocol, PeerServer};
+use holdfast_proto::peer::{
     AppendReply, AppendRequest, ForwardReply, ForwardRequest, HashReply, HashRequest, HealthReply,
     HealthRequest, HelloReply, HelloRequest, LeasesReply, LeasesRequest, MembersReply,
     MembersRequest, ReadIndexReply, ReadIndexRequest, SnapshotReply, SnapshotRequest,
     TransferLeaderReply, TransferLeaderRequest, VoteReply, VoteRequest,
 };
+use http::{Request as HttpRequest, Response as HttpResponse, StatusCode, Version};
+use http_body_util::BodyExt as _;
+use parking_lot::Mutex;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::addresses::Addresses;

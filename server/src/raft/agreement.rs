@@ -18,8 +18,8 @@
 //! at. Once a later entry was applied, the log had been purged up to the mark: if it ends before the mark now, it was
 //! lost.
 
-use store::log::Log;
-use store::{LogId, Machine, snapshot};
+use holdfast_state::log::Log;
+use holdfast_state::{LogId, Machine, snapshot};
 
 use super::error::StartError;
 use super::log_storage::LogStorage;
@@ -121,11 +121,11 @@ mod tests {
     use std::sync::Arc;
 
     use futures_util::FutureExt as _;
-    use store::engine::StateEngine as _;
-    use store::engine::memory::MemoryEngine;
-    use store::fs::SimFs;
-    use store::log::{LogOptions, Worker};
-    use store::{Entry, Options, Payload, Vote};
+    use holdfast_state::engine::StateEngine as _;
+    use holdfast_state::engine::memory::MemoryEngine;
+    use holdfast_state::fs::SimFs;
+    use holdfast_state::log::{LogOptions, Worker};
+    use holdfast_state::{Entry, Options, Payload, Vote};
 
     use super::*;
 
@@ -156,7 +156,7 @@ mod tests {
         (disk, log, worker)
     }
 
-    fn open(disk: &SimFs) -> (Log, Worker, store::log::Recovered) {
+    fn open(disk: &SimFs) -> (Log, Worker, holdfast_state::log::Recovered) {
         Log::open(Arc::new(disk.clone()), LogOptions::new(1, 1)).unwrap()
     }
 

@@ -5,9 +5,9 @@
 use std::io;
 use std::sync::Arc;
 
-use store::leases::LeaseChange;
-use store::snapshot::Received;
-use store::{Auth, Entry, Machine, SnapshotName, StateEngine, StoreError};
+use holdfast_state::leases::LeaseChange;
+use holdfast_state::snapshot::Received;
+use holdfast_state::{Auth, Entry, Machine, SnapshotName, StateEngine, StoreError};
 use tokio::sync::oneshot;
 
 use super::Core;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use store::Machine;
-use store::engine::memory::MemoryEngine;
+use holdfast_state::Machine;
+use holdfast_state::engine::memory::MemoryEngine;
 
 use super::Core;
 use super::core::Parts;
@@ -36,7 +36,8 @@ impl Control for Nobody {
 /// An empty node, and its core.
 pub(crate) fn node(admission: Admission) -> (Node, Arc<Core>) {
     let engine = Arc::new(MemoryEngine::new());
-    let machine = Machine::open(engine, store::Options::default()).expect("an empty engine opens");
+    let machine =
+        Machine::open(engine, holdfast_state::Options::default()).expect("an empty engine opens");
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
     let (hub, _, _) = Hub::new(
         machine.reader(),

@@ -10,13 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use holdfast_proto::command::command::Op;
+use holdfast_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
+use holdfast_proto::etcd::etcdserverpb::{AlarmRequest, AlarmType};
+use holdfast_proto::peer::{HashReply, HashRequest};
+use holdfast_state::KvHash;
 use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::WatchReceiver;
-use proto::command::command::Op;
-use proto::etcd::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcd::etcdserverpb::{AlarmRequest, AlarmType};
-use proto::peer::{HashReply, HashRequest};
-use store::KvHash;
 
 use super::{Core, RaftOf};
 use crate::logging::chain;

@@ -8,10 +8,10 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
+use holdfast_proto::peer::ForwardRequest;
+use holdfast_proto::peer::forward_reply::Outcome;
+use holdfast_state::{Answered, LogId, Reader, StateEngine, StoreError, StoredMembership};
 use parking_lot::Mutex;
-use proto::peer::ForwardRequest;
-use proto::peer::forward_reply::Outcome;
-use store::{Answered, LogId, Reader, StateEngine, StoreError, StoredMembership};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
 use super::connectivity::Connectivity;

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use holdfast_state::Members;
+use holdfast_state::log::Log;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{AsyncRuntime, Instant as _, ServerState};
 use parking_lot::Mutex;
-use store::Members;
-use store::log::Log;
 
 use super::apply::Jobs;
 use super::flush::Flushes;

@@ -2,8 +2,8 @@
 
 use std::io;
 
-use store::StoreError;
-use store::log::LogError;
+use holdfast_state::StoreError;
+use holdfast_state::log::LogError;
 
 use crate::node::CallError;
 use crate::peer::memory::REPLACE;

@@ -3,8 +3,8 @@
 use std::io;
 use std::sync::Arc;
 
-use store::mutant;
-use store::{SnapshotName, StateEngine, StoreError, snapshot};
+use holdfast_state::mutant;
+use holdfast_state::{SnapshotName, StateEngine, StoreError, snapshot};
 use tokio::sync::oneshot;
 
 use super::Core;

@@ -6,11 +6,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{self, Either};
 use futures_util::{StreamExt as _, stream};
+use holdfast_proto::peer::forward_reply::Outcome;
+use holdfast_proto::peer::{ForwardReply, ForwardRequest};
+use holdfast_state::mutant;
 use openraft::AsyncRuntime;
 use parking_lot::Mutex;
-use proto::peer::forward_reply::Outcome;
-use proto::peer::{ForwardReply, ForwardRequest};
-use store::mutant;
 use tokio::sync::mpsc;
 
 use super::Core;

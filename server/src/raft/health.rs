@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use holdfast_proto::peer::HealthRequest;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{AsyncRuntime, Instant as _, ServerState};
 use parking_lot::Mutex;
-use proto::peer::HealthRequest;
 
 use super::{Core, RaftOf, wire};
 use crate::node::{CallError, PeerStatus, SeenByLeader};

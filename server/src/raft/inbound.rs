@@ -4,18 +4,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::{FutureExt as _, StreamExt as _, stream};
-use openraft::raft::StreamAppendError;
-use openraft::{AsyncRuntime, ReadPolicy};
-use proto::peer::append_reply::Result as Appended;
-use proto::peer::forward_reply::Outcome;
-use proto::peer::{
+use holdfast_proto::peer::append_reply::Result as Appended;
+use holdfast_proto::peer::forward_reply::Outcome;
+use holdfast_proto::peer::{
     AppendReply, AppendRequest, ForwardReply, ForwardRequest, HashReply, HashRequest, HealthReply,
     HealthRequest, HelloReply, HelloRequest, LeasesReply, LeasesRequest, LogId, ReadIndexReply,
     ReadIndexRequest, Remembered, SnapshotReply, SnapshotRequest, TransferLeaderReply,
     TransferLeaderRequest, Vote, VoteReply, VoteRequest,
 };
+use openraft::raft::StreamAppendError;
+use openraft::{AsyncRuntime, ReadPolicy};
 
-use store::log::Log;
+use holdfast_state::log::Log;
 use tokio::sync::mpsc;
 
 use super::take_snapshot::Incoming;
@@ -69,7 +69,7 @@ fn here(core: &Core, log: &Log) -> wire::Here {
 /// Whether a leader sends something while this member follows another one of the same term. A term has one leader, so
 /// somebody has forged a message of the other one. This member would hear nobody for as long as the term lasts, so the
 /// leader has to begin a new one.
-fn follows_another(own: Option<store::Vote>, sender: Option<Vote>) -> bool {
+fn follows_another(own: Option<holdfast_state::Vote>, sender: Option<Vote>) -> bool {
     let (Some(own), Some(sender)) = (own, sender) else {
         return false;
     };
@@ -106,7 +106,7 @@ fn contradicts(core: &Core, log: &Log, request: &AppendRequest) -> bool {
     let view = core.reader.view();
     term >= own_term(log)
         && ids.any(|id| {
-            let id = store::LogId {
+            let id = holdfast_state::LogId {
                 term: id.term,
                 index: id.index,
             };
@@ -394,7 +394,7 @@ mod tests {
     #[test]
     fn two_leaders_of_one_term_are_noticed() {
         let own = |term, committed| {
-            Some(store::Vote {
+            Some(holdfast_state::Vote {
                 term,
                 voted_for: Some(1),
                 committed,

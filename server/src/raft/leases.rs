@@ -9,12 +9,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_proto::command::command::Op;
+use holdfast_proto::command::{Command, LeaseCheckpoints};
+use holdfast_proto::etcd::etcdserverpb::LeaseCheckpoint;
+use holdfast_proto::peer::{LeasesReply, LeasesRequest, leases_reply};
+use holdfast_state::mutant;
 use openraft::AsyncRuntime;
-use proto::command::command::Op;
-use proto::command::{Command, LeaseCheckpoints};
-use proto::etcd::etcdserverpb::LeaseCheckpoint;
-use proto::peer::{LeasesReply, LeasesRequest, leases_reply};
-use store::mutant;
 
 use super::Core;
 use super::batch_queue::{BatchQueue, MAX_QUEUED};

@@ -3,11 +3,11 @@
 //! Members tell each other theirs when they say hello. The leader writes the common one into each entry, and by the first
 //! entry that carries it, the cluster rises.
 
+use holdfast_proto::command::command::Op;
+use holdfast_proto::peer::ForwardRequest;
+use holdfast_state::{FEATURE_LEVEL, level};
 use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::WatchReceiver;
-use proto::command::command::Op;
-use proto::peer::ForwardRequest;
-use store::{FEATURE_LEVEL, level};
 
 use super::{Core, RaftOf};
 use crate::node::CallError;
@@ -68,10 +68,10 @@ mod tests {
     use std::time::Duration;
 
     use futures_util::FutureExt as _;
+    use holdfast_proto::command::{Batch, Command};
+    use holdfast_proto::etcd::etcdserverpb::PutRequest;
+    use holdfast_proto::peer::forward_reply::Outcome;
     use prost::Message as _;
-    use proto::command::{Batch, Command};
-    use proto::etcd::etcdserverpb::PutRequest;
-    use proto::peer::forward_reply::Outcome;
 
     use super::super::bare;
     use super::*;

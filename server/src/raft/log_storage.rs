@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use futures_util::Stream;
 use futures_util::stream;
+use holdfast_state::log::Log;
+use holdfast_state::{Entry, mutant};
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
 use openraft::type_config::alias::{LogIdOf, VoteOf};
 use openraft::{AsyncRuntime, LogState, OptionalSend};
-use store::log::Log;
-use store::{Entry, mutant};
 use tokio::sync::oneshot;
 
 use super::Core;
@@ -44,7 +44,7 @@ impl LogStorage {
     /// Hands a change to the log and waits until it is on disk.
     pub(super) async fn durably(
         &self,
-        change: impl FnOnce(&Log, store::log::Done),
+        change: impl FnOnce(&Log, holdfast_state::log::Done),
     ) -> Result<(), io::Error> {
         let (done, synced) = oneshot::channel();
         // A closed channel means that openraft gave up waiting; there is nobody to tell.
@@ -55,7 +55,7 @@ impl LogStorage {
     }
 }
 
-fn damaged(error: store::log::LogError) -> io::Error {
+fn damaged(error: holdfast_state::log::LogError) -> io::Error {
     io::Error::other(error)
 }
 
@@ -119,7 +119,7 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogReader {
         let entries = match self.log.entries(start..end, READ_BYTES) {
             // Only replication reads here. A task that openraft has replaced or is closing may still ask for entries that
             // were purged or truncated since. An error would stop this member; without entries it sends a heartbeat.
-            Err(store::log::LogError::Absent { .. }) => Vec::new(),
+            Err(holdfast_state::log::LogError::Absent { .. }) => Vec::new(),
             entries => entries.map_err(damaged)?,
         };
         Ok(entries.into_iter().map(raft_entry).collect())
@@ -242,11 +242,11 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStorage {
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt as _;
+    use holdfast_state::fs::SimFs;
+    use holdfast_state::log::{LogOptions, Worker};
+    use holdfast_state::{LogId, Payload, StoredMembership};
     use openraft::impls::TokioRuntime;
     use openraft::type_config::TypeConfigExt as _;
-    use store::fs::SimFs;
-    use store::log::{LogOptions, Worker};
-    use store::{LogId, Payload, StoredMembership};
 
     use super::super::bare;
     use super::*;

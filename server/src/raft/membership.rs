@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_state::Members;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::impls::EmptyNode;
 use openraft::{AsyncRuntime, ChangeMembers, ServerState};
-use store::Members;
 
 use super::{Core, RaftOf};
 use crate::node::CallError;
@@ -288,7 +288,7 @@ fn present<R: AsyncRuntime>(raft: &RaftOf<R>) -> Option<Present> {
 
 #[cfg(test)]
 mod tests {
-    use proto::etcd::etcdserverpb::Member;
+    use holdfast_proto::etcd::etcdserverpb::Member;
 
     use super::*;
 

@@ -3,7 +3,7 @@
 //! Every later leader has what is applied here, since it was committed. If a leader has another entry in its place, an
 //! acknowledged write was lost, here or there. Nothing is taken from it then: this member may hold the only copy.
 
-use store::{LogId, Terms, View};
+use holdfast_state::{LogId, Terms, View};
 
 /// Whether an entry of the leader's stands where this member has applied another one.
 pub(super) fn contradicts(view: &View, id: LogId) -> bool {
@@ -26,8 +26,8 @@ pub(super) fn contradicts_state(view: &View, last: LogId, terms: &Terms) -> bool
 mod tests {
     use std::sync::Arc;
 
-    use store::engine::memory::MemoryEngine;
-    use store::{Entry, Machine, Options, Payload};
+    use holdfast_state::engine::memory::MemoryEngine;
+    use holdfast_state::{Entry, Machine, Options, Payload};
 
     use super::*;
 

@@ -11,13 +11,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_proto::command::{Batch, Command};
+use holdfast_proto::peer::ForwardRequest;
+use holdfast_proto::peer::forward_reply::Outcome;
 use openraft::errors::ClientWriteError;
 use openraft::raft::ClientWriteResult;
 use openraft::{AsyncRuntime, OptionalSend};
 use prost::Message;
-use proto::command::{Batch, Command};
-use proto::peer::ForwardRequest;
-use proto::peer::forward_reply::Outcome;
 use tokio::sync::oneshot;
 
 use super::batch_queue::{BatchQueue, MAX_QUEUED};
@@ -160,7 +160,7 @@ impl Proposals {
                 && commands.len() == count
                 && commands
                     .iter()
-                    .all(|one| store::level::is_known(one.op.as_ref(), level));
+                    .all(|one| holdfast_state::level::is_known(one.op.as_ref(), level));
             is_understood.then_some(commands)
         });
         let Some(commands) = understood else {
@@ -456,7 +456,7 @@ pub(super) async fn run<R: AsyncRuntime>(
         };
         match route {
             Route::Here if count + forwarded.len() > 0 => {
-                batch.format = store::BATCH_FORMAT;
+                batch.format = holdfast_state::BATCH_FORMAT;
                 batch.feature_level = level::next::<R>(&raft, &core, &memory);
                 batch.leader_time_ms = core.clock.wall_ms();
                 let mut encoded = batch.encode_to_vec();
@@ -559,9 +559,9 @@ fn error_of<R: AsyncRuntime>(result: &ClientWriteResult<Types<R>>) -> Option<Cal
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt as _;
-    use proto::command::command::Op;
-    use proto::etcd::etcdserverpb::PutRequest;
-    use store::{Answered, Refusal};
+    use holdfast_proto::command::command::Op;
+    use holdfast_proto::etcd::etcdserverpb::PutRequest;
+    use holdfast_state::{Answered, Refusal};
 
     use super::super::bare;
     use super::*;

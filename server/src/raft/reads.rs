@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use holdfast_proto::peer::ReadIndexRequest;
+use holdfast_state::mutant;
 use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::{AsyncRuntime, ReadPolicy};
-use proto::peer::ReadIndexRequest;
-use store::mutant;
 
 use super::batch_queue::{BatchQueue, MAX_QUEUED};
 use super::{Core, RaftOf};

@@ -7,12 +7,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{self, Either};
 use futures_util::{FutureExt as _, StreamExt as _, stream};
+use holdfast_proto::peer::snapshot_reply::{Have, Result as Answered};
+use holdfast_proto::peer::snapshot_request::{Begin, Chunk, EndFile, Part};
+use holdfast_proto::peer::{LogId, SnapshotRequest, Vote};
+use holdfast_state::Reader;
+use holdfast_state::snapshot::{CHUNK, Checkpoint};
 use openraft::AsyncRuntime;
-use proto::peer::snapshot_reply::{Have, Result as Answered};
-use proto::peer::snapshot_request::{Begin, Chunk, EndFile, Part};
-use proto::peer::{LogId, SnapshotRequest, Vote};
-use store::Reader;
-use store::snapshot::{CHUNK, Checkpoint};
 use tokio::sync::mpsc;
 
 use super::state_machine::SnapshotHandle;
@@ -140,7 +140,9 @@ where
         .map_err(|_| LinkError::Broken("no answer to a snapshot in time".to_owned()))
 }
 
-async fn installed(answers: &mut Answers<proto::peer::SnapshotReply>) -> Result<Vote, LinkError> {
+async fn installed(
+    answers: &mut Answers<holdfast_proto::peer::SnapshotReply>,
+) -> Result<Vote, LinkError> {
     loop {
         // Nothing comes while chunks are sent, so no time limit. The connection breaks if the receiver is gone.
         match answers.next().await {
@@ -176,7 +178,7 @@ async fn chunks<R: AsyncRuntime>(
                 let mut buffer = vec![0; CHUNK];
                 let length = reading.read(file, offset, &mut buffer)?;
                 buffer.truncate(length);
-                Ok::<_, store::StoreError>(Bytes::from(buffer))
+                Ok::<_, holdfast_state::StoreError>(Bytes::from(buffer))
             })
             .await
             .map_err(|error| broken(&error))?;

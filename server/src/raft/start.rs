@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use holdfast_state::log::{Log, Worker};
+use holdfast_state::mutant;
+use holdfast_state::{LogId, Machine, Members};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{InitializeError, RaftError};
 use openraft::{AsyncRuntime, SnapshotPolicy};
 use parking_lot::Mutex;
-use store::log::{Log, Worker};
-use store::mutant;
-use store::{LogId, Machine, Members};
 
 use super::apply::ApplyWorker;
 use super::compare::Comparer;

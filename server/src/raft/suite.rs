@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use holdfast_state::engine::memory::MemoryEngine;
+use holdfast_state::fs::RealFs;
+use holdfast_state::log::{Log, LogOptions};
+use holdfast_state::{Machine, Options, StateEngine};
 use openraft::StorageError;
 use openraft::impls::TokioRuntime;
 use openraft::testing::log::{StoreBuilder, Suite};
-use store::engine::memory::MemoryEngine;
-use store::fs::RealFs;
-use store::log::{Log, LogOptions};
-use store::{Machine, Options, StateEngine};
 use tempfile::TempDir;
 
 use super::apply::{ApplyWorker, Jobs};
@@ -117,7 +117,7 @@ async fn openrafts_suite_passes_on_the_memory_engine() {
 
 #[tokio::test]
 async fn openrafts_suite_passes_on_rocksdb() {
-    use store::engine::rocks::{RocksEngine, RocksOptions};
+    use holdfast_state::engine::rocks::{RocksEngine, RocksOptions};
     passes(|folder| {
         let database = folder.path().join("db");
         Arc::new(

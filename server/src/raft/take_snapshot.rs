@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use futures_util::StreamExt as _;
+use holdfast_proto::peer::snapshot_reply::{Have, Result as Answered};
+use holdfast_proto::peer::snapshot_request::Part;
+use holdfast_proto::peer::{SnapshotReply, SnapshotRequest};
+use holdfast_state::snapshot::{Manifest, ReceiveError, Receiver};
+use holdfast_state::{LogId, Terms};
 use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
-use proto::peer::snapshot_reply::{Have, Result as Answered};
-use proto::peer::snapshot_request::Part;
-use proto::peer::{SnapshotReply, SnapshotRequest};
-use store::snapshot::{Manifest, ReceiveError, Receiver};
-use store::{LogId, Terms};
 use tokio::sync::mpsc;
 
 use super::state_machine::received;

@@ -7,19 +7,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream;
+use holdfast_proto::command::{Batch, Command, command::Op};
+use holdfast_proto::etcd::etcdserverpb::{PutRequest, RangeRequest};
+use holdfast_state::engine::place::Place;
+use holdfast_state::engine::rocks::{RocksEngine, RocksOptions};
+use holdfast_state::fs::RealFs;
+use holdfast_state::log::{Log, LogOptions};
+use holdfast_state::snapshot::Checkpoint;
+use holdfast_state::{BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Machine, Options, Payload};
 use openraft::RaftSnapshotBuilder;
 use openraft::impls::TokioRuntime;
 use openraft::storage::RaftStateMachine;
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf};
 use prost::Message as _;
-use proto::command::{Batch, Command, command::Op};
-use proto::etcd::etcdserverpb::{PutRequest, RangeRequest};
-use store::engine::place::Place;
-use store::engine::rocks::{RocksEngine, RocksOptions};
-use store::fs::RealFs;
-use store::log::{Log, LogOptions};
-use store::snapshot::Checkpoint;
-use store::{BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Machine, Options, Payload};
 use tempfile::TempDir;
 
 use super::agreement::{self, Agreement};
@@ -66,7 +66,10 @@ impl Member {
             let engine = RocksEngine::open(folder, &RocksOptions::default())?;
             let space = Arc::default();
             let (engine, closed) = TimedEngine::new(engine, metrics.clone(), space, any.clone());
-            Ok((Arc::new(engine) as Arc<dyn store::StateEngine>, closed))
+            Ok((
+                Arc::new(engine) as Arc<dyn holdfast_state::StateEngine>,
+                closed,
+            ))
         };
         let (databases, engine) = Databases::open(place, &current, 0, Box::new(open)).unwrap();
         let machine = Machine::open(engine, Options::default()).unwrap();
@@ -204,9 +207,9 @@ fn entry(index: u64) -> Entry {
 }
 
 /// Copies a snapshot's files, as the network does.
-fn send(checkpoint: &Checkpoint, to: &Databases) -> store::snapshot::Received {
+fn send(checkpoint: &Checkpoint, to: &Databases) -> holdfast_state::snapshot::Received {
     let mut receiver = to.receive(checkpoint.manifest().clone()).unwrap();
-    let mut buffer = vec![0; store::snapshot::CHUNK];
+    let mut buffer = vec![0; holdfast_state::snapshot::CHUNK];
     for (number, file) in checkpoint.manifest().files.iter().enumerate() {
         let mut offset = 0;
         while offset < file.size {
@@ -271,7 +274,11 @@ async fn an_installed_snapshot_is_there_at_once_and_after_a_restart() {
     assert_eq!(flushed.applied, entry(60).id);
     // The old database is there as long as somebody reads it.
     assert!(two.path().join("db/CURRENT").exists());
-    assert!(store::snapshot::current(&*old.engine).unwrap().is_some());
+    assert!(
+        holdfast_state::snapshot::current(&*old.engine)
+            .unwrap()
+            .is_some()
+    );
     drop(old);
     let is_gone = || !two.path().join("db").exists();
     until("the old database is not removed", is_gone).await;

@@ -101,18 +101,18 @@ pub(super) type RaftMembership = openraft::Membership<u64, EmptyNode>;
 /// openraft's vote.
 pub(super) type Ballot = RaftVote<LeaderId<u64, u64>>;
 
-pub(super) fn raft_id(id: store::LogId) -> RaftLogId {
+pub(super) fn raft_id(id: holdfast_state::LogId) -> RaftLogId {
     openraft::LogId::new_term_index(id.term, id.index)
 }
 
-pub(super) fn store_id(id: &RaftLogId) -> store::LogId {
-    store::LogId {
+pub(super) fn store_id(id: &RaftLogId) -> holdfast_state::LogId {
+    holdfast_state::LogId {
         term: id.leader_id.term,
         index: id.index,
     }
 }
 
-pub(super) fn raft_vote(vote: store::Vote) -> Option<Ballot> {
+pub(super) fn raft_vote(vote: holdfast_state::Vote) -> Option<Ballot> {
     let leader_id = LeaderId {
         term: vote.term,
         voted_for: vote.voted_for?,
@@ -123,62 +123,66 @@ pub(super) fn raft_vote(vote: store::Vote) -> Option<Ballot> {
     })
 }
 
-pub(super) fn store_vote(vote: &Ballot) -> store::Vote {
-    store::Vote {
+pub(super) fn store_vote(vote: &Ballot) -> holdfast_state::Vote {
+    holdfast_state::Vote {
         term: vote.leader_id.term,
         voted_for: Some(vote.leader_id.voted_for),
         committed: vote.committed,
     }
 }
 
-pub(super) fn raft_membership(membership: &store::Membership) -> RaftMembership {
+pub(super) fn raft_membership(membership: &holdfast_state::Membership) -> RaftMembership {
     RaftMembership::new_with_defaults(
         membership.voters.clone(),
         membership.members.iter().copied(),
     )
 }
 
-pub(super) fn store_membership(membership: &RaftMembership) -> store::Membership {
-    store::Membership {
+pub(super) fn store_membership(membership: &RaftMembership) -> holdfast_state::Membership {
+    holdfast_state::Membership {
         voters: membership.get_joint_config().clone(),
         members: membership.nodes().map(|(&id, _)| id).collect(),
     }
 }
 
-pub(super) fn membership_message(membership: &RaftMembership) -> proto::command::Membership {
+pub(super) fn membership_message(
+    membership: &RaftMembership,
+) -> holdfast_proto::command::Membership {
     store_membership(membership).message()
 }
 
-pub(super) fn raft_membership_of(message: proto::command::Membership) -> RaftMembership {
-    raft_membership(&store::Membership::from_message(message))
+pub(super) fn raft_membership_of(message: holdfast_proto::command::Membership) -> RaftMembership {
+    raft_membership(&holdfast_state::Membership::from_message(message))
 }
 
-pub(super) fn raft_stored_membership(stored: &store::StoredMembership) -> RaftStoredMembership {
+pub(super) fn raft_stored_membership(
+    stored: &holdfast_state::StoredMembership,
+) -> RaftStoredMembership {
     RaftStoredMembership::new(
         stored.log_id.map(raft_id),
         raft_membership(&stored.membership),
     )
 }
 
-pub(super) fn store_entry(entry: RaftEntry) -> store::Entry {
+pub(super) fn store_entry(entry: RaftEntry) -> holdfast_state::Entry {
     let payload = match entry.payload {
-        EntryPayload::Blank => store::Payload::Blank,
-        EntryPayload::Normal(commands) => store::Payload::Commands(commands.0),
+        EntryPayload::Blank => holdfast_state::Payload::Blank,
+        EntryPayload::Normal(commands) => holdfast_state::Payload::Commands(commands.0),
         EntryPayload::Membership(membership) => {
-            store::Payload::Membership(store_membership(&membership))
+            holdfast_state::Payload::Membership(store_membership(&membership))
         }
     };
-    store::Entry {
+    holdfast_state::Entry {
         id: store_id(&entry.log_id),
         payload,
     }
 }
 
-pub(super) fn raft_entry(entry: store::Entry) -> RaftEntry {
+pub(super) fn raft_entry(entry: holdfast_state::Entry) -> RaftEntry {
     let payload = match entry.payload {
-        store::Payload::Blank => EntryPayload::Blank,
-        store::Payload::Commands(encoded) => EntryPayload::Normal(Commands(encoded)),
-        store::Payload::Membership(membership) => {
+        holdfast_state::Payload::Blank => EntryPayload::Blank,
+        holdfast_state::Payload::Commands(encoded) => EntryPayload::Normal(Commands(encoded)),
+        holdfast_state::Payload::Membership(membership) => {
             EntryPayload::Membership(raft_membership(&membership))
         }
     };

@@ -3,17 +3,17 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use holdfast_proto::peer::append_reply::{Matched, Result as Appended};
+use holdfast_proto::peer::health_reply::Seen;
+use holdfast_proto::peer::{
+    AppendReply, AppendRequest, Entry, HealthReply, LogId, TransferLeaderRequest, Vote, VoteReply,
+    VoteRequest, entry::Payload,
+};
 use openraft::raft::{
     AppendEntriesRequest, StreamAppendError, StreamAppendResult,
     TransferLeaderRequest as RaftTransfer, VoteRequest as RaftVoteRequest, VoteResponse,
 };
 use openraft::{AsyncRuntime, EntryPayload};
-use proto::peer::append_reply::{Matched, Result as Appended};
-use proto::peer::health_reply::Seen;
-use proto::peer::{
-    AppendReply, AppendRequest, Entry, HealthReply, LogId, TransferLeaderRequest, Vote, VoteReply,
-    VoteRequest, entry::Payload,
-};
 
 use super::types::{
     Ballot, Commands, RaftEntry, RaftLogId, RaftMembership, Types, membership_message,
@@ -68,7 +68,7 @@ pub(super) fn log_id(id: &RaftLogId) -> LogId {
 }
 
 pub(super) fn raft_log_id(id: LogId) -> Result<RaftLogId, Senseless> {
-    if id.term.max(id.index) > store::LogId::MOST {
+    if id.term.max(id.index) > holdfast_state::LogId::MOST {
         return Err(Senseless("about an entry that no log reaches"));
     }
     Ok(openraft::LogId::new_term_index(id.term, id.index))
@@ -118,14 +118,14 @@ pub(super) fn asked(vote: Option<Vote>, here: Here) -> Result<Ballot, Senseless>
 pub(super) fn ballot(vote: Option<Vote>, here: Here) -> Result<Ballot, Senseless> {
     let mut vote = vote.ok_or(Senseless("without a vote"))?;
     let most = here.term.saturating_add(TERMS_AHEAD);
-    if vote.term > most.min(store::LogId::MOST) {
+    if vote.term > most.min(holdfast_state::LogId::MOST) {
         return Err(Senseless("of a term that no cluster reaches"));
     }
     if vote.voted_for == here.member && vote.term > here.term {
         // This member has not stood in that term: another one used its name. It must get past the term all the same.
         (vote.voted_for, vote.committed) = (0, false);
     }
-    let stored = store::Vote {
+    let stored = holdfast_state::Vote {
         term: vote.term,
         voted_for: Some(vote.voted_for),
         committed: vote.committed,
@@ -153,7 +153,7 @@ fn raft_entry(entry: Entry, newest_level: u32) -> Result<RaftEntry, Senseless> {
         None => EntryPayload::Blank,
         Some(Payload::Commands(encoded)) => {
             // Refuse them here: in the log they would stop every member that applies them, at every start.
-            store::member_changes(id.index, &encoded, newest_level)
+            holdfast_state::member_changes(id.index, &encoded, newest_level)
                 .map_err(|_| Senseless("with commands that this version does not understand"))?;
             EntryPayload::Normal(Commands(encoded))
         }
@@ -320,9 +320,9 @@ pub(super) fn raft_transfer_request<R: AsyncRuntime>(
 
 #[cfg(test)]
 mod tests {
+    use holdfast_proto::command::Batch;
     use openraft::impls::TokioRuntime;
     use prost::Message as _;
-    use proto::command::Batch;
 
     use super::*;
 
@@ -334,23 +334,23 @@ mod tests {
 
     #[test]
     fn entries_arrive_as_they_were_sent() {
-        let membership = store::Membership {
+        let membership = holdfast_state::Membership {
             voters: vec![[1, 2].into(), [2, 3].into()],
             members: [1, 2, 3, 4].into(),
         };
         let commands = Batch {
-            format: store::BATCH_FORMAT,
+            format: holdfast_state::BATCH_FORMAT,
             leader_time_ms: 5,
             ..Batch::default()
         };
         let payloads = [
-            store::Payload::Blank,
-            store::Payload::Commands(commands.encode_to_vec().into()),
-            store::Payload::Membership(membership),
+            holdfast_state::Payload::Blank,
+            holdfast_state::Payload::Commands(commands.encode_to_vec().into()),
+            holdfast_state::Payload::Membership(membership),
         ];
         let entries = payloads.into_iter().enumerate().map(|(number, payload)| {
-            super::super::types::raft_entry(store::Entry {
-                id: store::LogId {
+            super::super::types::raft_entry(holdfast_state::Entry {
+                id: holdfast_state::LogId {
                     term: 7,
                     index: number as u64,
                 },
@@ -375,7 +375,7 @@ mod tests {
     const HERE: Here = Here {
         member: 2,
         term: 7,
-        newest_level: store::FEATURE_LEVEL,
+        newest_level: holdfast_state::FEATURE_LEVEL,
     };
 
     fn said(request: AppendRequest) -> String {
@@ -409,7 +409,7 @@ mod tests {
     fn an_invalid_message_is_refused_with_a_reason() {
         assert_eq!(said(AppendRequest::default()), "a message without a vote");
         let leader = |term| Some(Vote { term, ..LEADER });
-        for term in [TERMS_AHEAD + 8, store::LogId::MOST, u64::MAX] {
+        for term in [TERMS_AHEAD + 8, holdfast_state::LogId::MOST, u64::MAX] {
             let request = AppendRequest {
                 vote: leader(term),
                 ..AppendRequest::default()
@@ -433,7 +433,7 @@ mod tests {
             "a message in the name of the member that it is sent to"
         );
         let garbage = Payload::Commands(vec![1, 2, 3].into());
-        let nobody = Payload::Membership(proto::command::Membership::default());
+        let nobody = Payload::Membership(holdfast_proto::command::Membership::default());
         for (entries, text) in [
             (
                 vec![entry(7, u64::MAX, None)],

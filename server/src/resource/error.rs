@@ -1,7 +1,7 @@
 //! Turns errors of the node and the store into Kubernetes' errors. This is the only place that does.
 
-use machinery::status::{Reason, Status};
-use store::Refusal;
+use holdfast_machinery::status::{Reason, Status};
+use holdfast_state::Refusal;
 
 use crate::node::CallError;
 

@@ -1,10 +1,10 @@
 //! Metadata of objects: what the server writes into it.
 
-use machinery::defaults::objects_in;
-use machinery::json::{Map, Text, Value, json};
-use machinery::kind::Kind;
-use machinery::status::{About, FieldError, Status};
-pub(crate) use machinery::time::timestamp;
+use holdfast_machinery::defaults::objects_in;
+use holdfast_machinery::json::{Map, Text, Value, json};
+use holdfast_machinery::kind::Kind;
+use holdfast_machinery::status::{About, FieldError, Status};
+pub(crate) use holdfast_machinery::time::timestamp;
 
 /// Letters of generated names: no vowels, so that no words come out.
 const LETTERS: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";

@@ -31,7 +31,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use machinery::kind::{Kind, Kinds};
+use holdfast_machinery::kind::{Kind, Kinds};
 use rustix::fs::{FileType, Mode, fchmod, fstat};
 
 pub use self::door::Door;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use holdfast_proto::etcd::etcdserverpb::AlarmType;
+use holdfast_state::Alarms;
+use holdfast_state::log::Log;
 use prometheus::IntGaugeVec;
-use proto::etcd::etcdserverpb::AlarmType;
-use store::Alarms;
-use store::log::Log;
 
 use crate::config::Config;
 use crate::etcd::Rpc;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use store::fs::{MemoryFs, RealFs, WalFs};
+use holdfast_state::fs::{MemoryFs, RealFs, WalFs};
 
 use super::StartError;
 use crate::config::Config;

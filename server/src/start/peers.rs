@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use proto::etcd::etcdserverpb::Member;
+use holdfast_proto::etcd::etcdserverpb::Member;
 use tokio::runtime::Handle;
 
 use super::StartError;
@@ -91,7 +91,7 @@ pub(super) fn join(
                     continue;
                 }
             };
-            if let Some(reason) = too_old(reply.level, store::level::newest()) {
+            if let Some(reason) = too_old(reply.level, holdfast_state::level::newest()) {
                 return Err(StartError::Join(reason));
             }
             let urls = &config.initial_advertise_peer_urls;

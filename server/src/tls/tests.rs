@@ -9,7 +9,7 @@ use tokio::net::TcpListener;
 
 use super::*;
 use crate::channel::{Connector as _, Dialer};
-use testkit::certificates::Authority;
+use holdfast_testkit::certificates::Authority;
 
 fn identity(folder: &Path, name: &str) -> Identity {
     Identity {

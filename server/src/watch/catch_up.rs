@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use store::{ChangeSet, StoreError};
+use holdfast_state::{ChangeSet, StoreError};
 
 use super::frame::{self, Batch, Response};
 use super::hub::{Command, Shared};

@@ -11,9 +11,9 @@ use std::sync::atomic::Ordering;
 use std::task::Waker;
 use std::time::Duration;
 
+use holdfast_state::mutant;
+use holdfast_state::{ChangeSet, StoreError};
 use slab::Slab;
-use store::mutant;
-use store::{ChangeSet, StoreError};
 
 use super::catch_up::Job;
 use super::frame::{Batch, Response};

@@ -6,10 +6,10 @@
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes};
+use holdfast_state::mutant;
+use holdfast_state::{Change, ChangeSet, Reader, Record, StoreError};
 use prost::encoding::{encode_varint, encoded_len_varint};
 use smallvec::{SmallVec, smallvec};
-use store::mutant;
-use store::{Change, ChangeSet, Reader, Record, StoreError};
 
 use super::interest::Interest;
 use super::room::{Held, Room};
@@ -371,10 +371,10 @@ fn encode(change: &Change, previous: Option<&Record>) -> Bytes {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_proto::etcd::etcdserverpb::WatchResponse;
+    use holdfast_proto::etcd::mvccpb::Event;
+    use holdfast_state::record::Fields;
     use prost::Message;
-    use proto::etcd::etcdserverpb::WatchResponse;
-    use proto::etcd::mvccpb::Event;
-    use store::record::Fields;
 
     use super::*;
 

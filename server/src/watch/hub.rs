@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::task::Waker;
 use std::time::Duration;
 
+use holdfast_state::{ChangeSet, Reader};
 use parking_lot::{Condvar, Mutex};
-use store::{ChangeSet, Reader};
 
 use super::catch_up::{CatchUpWorker, Scanned};
 use super::core::Core;

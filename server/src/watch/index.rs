@@ -260,7 +260,7 @@ mod tests {
 
     #[test]
     fn the_index_finds_exactly_the_ranges_that_contain_a_key() {
-        for seed in testkit::each_seed(20) {
+        for seed in holdfast_testkit::each_seed(20) {
             let mut random = StdRng::seed_from_u64(seed);
             let mut index = Index::default();
             let mut model: BTreeMap<usize, KeyRange> = BTreeMap::new();

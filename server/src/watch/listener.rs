@@ -4,9 +4,9 @@
 use std::collections::VecDeque;
 use std::task::Poll;
 
-use proto::etcd::mvccpb::Event;
-use proto::etcd::mvccpb::event::EventType;
-use store::Record;
+use holdfast_proto::etcd::mvccpb::Event;
+use holdfast_proto::etcd::mvccpb::event::EventType;
+use holdfast_state::Record;
 
 use super::frame::Unencoded;
 use super::hub::{Create, Hub, Request, Stream};

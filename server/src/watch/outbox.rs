@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::Waker;
 
+use holdfast_state::auth::Denial;
 use parking_lot::Mutex;
-use store::auth::Denial;
 
 use super::frame::Payload;
 use super::room::Room;

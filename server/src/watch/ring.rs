@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use store::ChangeSet;
+use holdfast_state::ChangeSet;
 
 /// Change sets without a gap, oldest first, bounded by bytes.
 pub(super) struct Ring {

@@ -1,8 +1,8 @@
 //! Requests that are as expensive as the limits allow. `holdfast-bench isolation` measures their effect on others.
 
-use client::Client;
-use proto::etcd::etcdserverpb::request_op::Request as Op;
-use proto::etcd::etcdserverpb::{
+use holdfast_client::Client;
+use holdfast_proto::etcd::etcdserverpb::request_op::Request as Op;
+use holdfast_proto::etcd::etcdserverpb::{
     DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
 use serde_json::{Value, json};
@@ -125,7 +125,9 @@ async fn a_transaction_with_too_many_levels_is_refused() {
         let Op::RequestTxn(txn) = nested(&branches, &mut 0) else {
             panic!("the outermost one is a transaction");
         };
-        let client: Client = client::raw::connect(api.etcd.clone()).await.unwrap();
+        let client: Client = holdfast_client::raw::connect(api.etcd.clone())
+            .await
+            .unwrap();
         let done = client.kv().txn(txn).await;
         assert_eq!(done.is_ok(), is_taken, "{done:?}");
     }
@@ -134,7 +136,9 @@ async fn a_transaction_with_too_many_levels_is_refused() {
 #[tokio::test]
 async fn a_transaction_that_reads_too_many_keys_is_refused() {
     let api = Api::start_with(&["--guard-registry=false".to_owned()]);
-    let client: Client = client::raw::connect(api.etcd.clone()).await.unwrap();
+    let client: Client = holdfast_client::raw::connect(api.etcd.clone())
+        .await
+        .unwrap();
     let put = |number: usize| {
         let put = PutRequest {
             key: format!("key-{number}").into(),

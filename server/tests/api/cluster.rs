@@ -10,10 +10,10 @@ use serde_json::{Value, json};
 
 use crate::custom;
 use crate::wire::{Answer, Connection, Event, Request, Watch, get, post, put};
-use testkit::Cluster;
-use testkit::built;
-use testkit::check;
-use testkit::eventually;
+use holdfast_testkit::Cluster;
+use holdfast_testkit::built;
+use holdfast_testkit::check;
+use holdfast_testkit::eventually;
 
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 

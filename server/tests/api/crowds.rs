@@ -14,8 +14,8 @@ use tempfile::TempDir;
 
 use crate::shared::{Api, CONFIG_MAPS, config_map};
 use crate::wire::{Connection, Watch, get, post, put};
-use testkit::eventually;
-use testkit::{Node, http as plain};
+use holdfast_testkit::eventually;
+use holdfast_testkit::{Node, http as plain};
 
 /// A request whose last byte never comes.
 fn unfinished(endpoint: &str, path: &str, length: usize) -> TcpStream {

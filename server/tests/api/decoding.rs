@@ -3,13 +3,13 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use machinery::decode::{Media, conform, decode};
-use machinery::encode::protobuf::{Typed, Writer};
-use machinery::json::{Map, Value, json};
-use machinery::patch::{self, PatchType};
-use machinery::schema::Schemas;
-use machinery::table::{self, Include};
-use machinery::{convert, defaults, validate};
+use holdfast_machinery::decode::{Media, conform, decode};
+use holdfast_machinery::encode::protobuf::{Typed, Writer};
+use holdfast_machinery::json::{Map, Value, json};
+use holdfast_machinery::patch::{self, PatchType};
+use holdfast_machinery::schema::Schemas;
+use holdfast_machinery::table::{self, Include};
+use holdfast_machinery::{convert, defaults, validate};
 
 use crate::manifests::Manifest;
 use crate::mutate::{self, FORMATS, Format, Random, mutated};
@@ -173,8 +173,8 @@ fn slightly_damaged_bodies_never_break_the_decoders() {
             );
         }
     }
-    let seed = testkit::seed();
-    let bodies = testkit::from_env("BODIES");
+    let seed = holdfast_testkit::seed();
+    let bodies = holdfast_testkit::from_env("BODIES");
     let bodies = bodies.map_or(BODIES, |bodies| usize::try_from(bodies).unwrap());
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let run = |thread: usize| {

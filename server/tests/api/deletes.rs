@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::shared::{Api, CONFIG_MAPS, config_map, config_map_with, pod, rules};
 use super::wire::{JSON, MERGE, Request, delete, get, patch, post, post_text};
-use testkit::http;
+use holdfast_testkit::http;
 
 const THERE: &str = "/api/v1/namespaces/default/configmaps/not-deleted";
 

@@ -160,9 +160,9 @@ fn nearly_valid_bodies_never_break_the_server_or_its_data() {
             );
         }
     }
-    let seed = testkit::seed();
-    let bodies =
-        testkit::from_env("BODIES").map_or(BODIES, |bodies| usize::try_from(bodies).unwrap());
+    let seed = holdfast_testkit::seed();
+    let bodies = holdfast_testkit::from_env("BODIES")
+        .map_or(BODIES, |bodies| usize::try_from(bodies).unwrap());
     let began = std::time::Instant::now();
     let done: usize = thread::scope(|scope| {
         let endpoint = api.endpoint.as_str();

@@ -4,17 +4,17 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use holdfast_server::tls::{Identity, Settings, Tls};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
-use server::tls::{Identity, Settings, Tls};
 use tempfile::TempDir;
 use tokio::sync::oneshot;
 
-use testkit::certificates::Authority;
+use holdfast_testkit::certificates::Authority;
 
 /// It stops when it is dropped.
 pub(crate) struct Hook {

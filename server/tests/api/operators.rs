@@ -8,8 +8,8 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use testkit::retry;
-use testkit::{Node, free_port};
+use holdfast_testkit::retry;
+use holdfast_testkit::{Node, free_port};
 
 /// Tasks at the same time.
 const WORKERS: usize = 2;
@@ -26,7 +26,7 @@ fn python(program: &str) -> Command {
     let mut command = Command::new("python3");
     command
         .arg(folder.join(program))
-        .env("PYTHONPATH", testkit::tool("python-clients"))
+        .env("PYTHONPATH", holdfast_testkit::tool("python-clients"))
         .env("PYTHONDONTWRITEBYTECODE", "1");
     command
 }
@@ -90,7 +90,7 @@ fn works(program: impl Fn() -> Command + Sync, works: &[&str]) {
 #[test]
 fn kube_rs_works() {
     works(
-        || Command::new(testkit::built("kube-rs-check")),
+        || Command::new(holdfast_testkit::built("kube-rs-check")),
         &[
             "watchers",
             "controller",
@@ -109,7 +109,7 @@ fn kube_rs_works() {
 #[ignore = "make test-long PARTS=clients"]
 fn client_go_works() {
     works(
-        || Command::new(testkit::tool("client-go-check")),
+        || Command::new(holdfast_testkit::tool("client-go-check")),
         &[
             "lists",
             "election",

@@ -8,7 +8,7 @@ use tempfile::TempDir;
 use crate::relay;
 use crate::shared::Api;
 use crate::wire::{Connection, get};
-use testkit::Node;
+use holdfast_testkit::Node;
 
 fn openssl(folder: &Path, words: &str) {
     let output = Command::new("openssl")

@@ -8,9 +8,9 @@ use tempfile::TempDir;
 
 use super::wire::{self, Answer, Connection, Event, Request, Watch};
 use crate::relay;
-use testkit::Node;
-use testkit::check;
-use testkit::eventually;
+use holdfast_testkit::Node;
+use holdfast_testkit::check;
+use holdfast_testkit::eventually;
 
 pub(crate) const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 pub(crate) const PODS: &str = "/api/v1/namespaces/default/pods";
@@ -85,7 +85,8 @@ impl Api {
     }
 
     pub(crate) fn start_in(folder: TempDir, flags: &[String]) -> Self {
-        let [endpoint, secure] = [(); 2].map(|()| format!("127.0.0.1:{}", testkit::free_port()));
+        let [endpoint, secure] =
+            [(); 2].map(|()| format!("127.0.0.1:{}", holdfast_testkit::free_port()));
         let urls = format!("--listen-api-urls=http://{endpoint},https://{secure}");
         let flags: Vec<&str> = flags.iter().chain([&urls]).map(String::as_str).collect();
         let node = Node::start_with(folder.path(), &flags);
@@ -162,8 +163,11 @@ impl Api {
             .enable_all()
             .build();
         runtime.unwrap().block_on(async {
-            let client = client::raw::connect(port).await.unwrap();
-            let found = client.list(client::Keys::prefix(prefix)).await.unwrap();
+            let client = holdfast_client::raw::connect(port).await.unwrap();
+            let found = client
+                .list(holdfast_client::Keys::prefix(prefix))
+                .await
+                .unwrap();
             let found = found.kvs.into_iter();
             found
                 .map(|kv| {

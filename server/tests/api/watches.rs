@@ -378,7 +378,10 @@ fn an_open_watch_ends_when_the_node_stops() {
     let mut watch = api.watch(format!("{CONFIG_MAPS}?watch=true&resourceVersion=1"));
     api.create(CONFIG_MAPS, &config_map("a"));
     while watch.next().unwrap().unwrap().name() != "a" {}
-    api.node.lock().unwrap().signal(testkit::Signal::TERM);
+    api.node
+        .lock()
+        .unwrap()
+        .signal(holdfast_testkit::Signal::TERM);
     while let Some(event) = watch.next().unwrap() {
         assert_ne!(event.what, "ERROR");
     }

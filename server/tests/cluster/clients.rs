@@ -1,8 +1,8 @@
 //! gRPC clients for the members of a [`Cluster`].
 
-use client::{Client, Status};
-use proto::etcd::etcdserverpb::{HashKvRequest, MoveLeaderRequest};
-use testkit::{Cluster, check, eventually_async};
+use holdfast_client::{Client, Status};
+use holdfast_proto::etcd::etcdserverpb::{HashKvRequest, MoveLeaderRequest};
+use holdfast_testkit::{Cluster, check, eventually_async};
 
 pub(crate) trait Clients {
     /// A client that talks to one member and never retries.
@@ -31,7 +31,9 @@ pub(crate) trait Clients {
 impl Clients for Cluster {
     async fn client(&self, index: usize) -> Client {
         let node = self.nodes[index].as_ref().unwrap();
-        client::raw::connect(node.endpoint.clone()).await.unwrap()
+        holdfast_client::raw::connect(node.endpoint.clone())
+            .await
+            .unwrap()
     }
 
     async fn move_leader(&self, index: usize) {

@@ -1,10 +1,10 @@
 //! A leader whose disk is full or slow lets another member lead, and writes continue.
 
 use crate::clients::Clients as _;
-use testkit::Cluster;
-use testkit::disk::Disk;
-use testkit::eventually_async;
-use testkit::fault::Fault;
+use holdfast_testkit::Cluster;
+use holdfast_testkit::disk::Disk;
+use holdfast_testkit::eventually_async;
+use holdfast_testkit::fault::Fault;
 
 /// Writes through the second member until the first member no longer leads.
 async fn is_replaced(cluster: &Cluster) {

@@ -4,15 +4,15 @@
 use std::path::Path;
 use std::process::Command;
 
-use store::StateEngine as _;
-use store::engine::rocks::{RocksEngine, RocksOptions};
-use store::engine::{Batch, Family, Step};
+use holdfast_state::StateEngine as _;
+use holdfast_state::engine::rocks::{RocksEngine, RocksOptions};
+use holdfast_state::engine::{Batch, Family, Step};
 
 use crate::clients::Clients as _;
-use testkit::Cluster;
-use testkit::check;
-use testkit::eventually;
-use testkit::{Node, Signal, http};
+use holdfast_testkit::Cluster;
+use holdfast_testkit::check;
+use holdfast_testkit::eventually;
+use holdfast_testkit::{Node, Signal, http};
 
 fn copy(from: &Path, to: &Path) {
     let copied = Command::new("cp")
@@ -24,7 +24,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 fn etcdctl(node: &Node, arguments: &[&str]) -> (bool, String) {
-    let output = Command::new(testkit::etcdctl())
+    let output = Command::new(holdfast_testkit::etcdctl())
         .args(["--endpoints", &node.endpoint, "--command-timeout=2s"])
         .args(arguments)
         .output()
@@ -155,7 +155,7 @@ impl Scene {
         let endpoints = self.cluster.nodes.iter().flatten();
         let endpoints: Vec<_> = endpoints.map(|node| node.endpoint.clone()).collect();
         for _ in 0..9 {
-            let put = Command::new(testkit::etcdctl())
+            let put = Command::new(holdfast_testkit::etcdctl())
                 .args(["--endpoints", &endpoints.join(","), "put", "by-any", "1"])
                 .output()
                 .unwrap();

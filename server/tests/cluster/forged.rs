@@ -3,19 +3,19 @@
 
 use std::time::Duration;
 
-use client::ListOptions;
 use futures_util::{StreamExt as _, stream};
-use prost::Message as _;
-use proto::command::membership::Voters;
-use proto::command::{Batch, Command, Membership};
-use proto::peer::append_reply::Result as Appended;
-use proto::peer::entry::Payload;
-use proto::peer::peer_client::PeerClient;
-use proto::peer::snapshot_request::{Begin, Chunk, EndFile, Part};
-use proto::peer::{
+use holdfast_client::ListOptions;
+use holdfast_proto::command::membership::Voters;
+use holdfast_proto::command::{Batch, Command, Membership};
+use holdfast_proto::peer::append_reply::Result as Appended;
+use holdfast_proto::peer::entry::Payload;
+use holdfast_proto::peer::peer_client::PeerClient;
+use holdfast_proto::peer::snapshot_request::{Begin, Chunk, EndFile, Part};
+use holdfast_proto::peer::{
     AppendRequest, Entry, ForwardRequest, HashRequest, HealthRequest, HelloRequest, LeasesRequest,
     LogId, ReadIndexRequest, Remembered, SnapshotRequest, TransferLeaderRequest, Vote, VoteRequest,
 };
+use prost::Message as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
@@ -23,9 +23,9 @@ use tempfile::TempDir;
 
 use crate::clients::Clients as _;
 use crate::members::insist;
-use testkit::Node;
-use testkit::eventually_async;
-use testkit::{Cluster, NAMES};
+use holdfast_testkit::Node;
+use holdfast_testkit::eventually_async;
+use holdfast_testkit::{Cluster, NAMES};
 
 /// Messages to each member.
 const MESSAGES: usize = 400;
@@ -294,7 +294,7 @@ async fn forged_messages_neither_stop_a_member_nor_lose_a_write() {
         members.push(cluster.status(place).await.member_id);
     }
     let status = cluster.status(0).await;
-    let seed = testkit::seed();
+    let seed = holdfast_testkit::seed();
     let mut forger = Forger {
         rng: StdRng::seed_from_u64(seed),
         cluster: status.cluster_id,
@@ -304,7 +304,7 @@ async fn forged_messages_neither_stop_a_member_nor_lose_a_write() {
     for round in 0..4 {
         for (place, &id) in members.iter().enumerate() {
             let endpoint = cluster.peers[place].trim_start_matches("http://");
-            let channel = client::raw::connect(endpoint.to_owned())
+            let channel = holdfast_client::raw::connect(endpoint.to_owned())
                 .await
                 .unwrap()
                 .channel();
@@ -341,7 +341,7 @@ async fn forged_messages_neither_stop_a_member_nor_lose_a_write() {
 
 /// A member without others, and its peer address.
 fn alone(folder: &TempDir) -> (Node, String) {
-    let peer = format!("http://127.0.0.1:{}", testkit::free_port());
+    let peer = format!("http://127.0.0.1:{}", holdfast_testkit::free_port());
     let members = format!("default={peer}");
     let flags = [
         "--listen-peer-urls",
@@ -359,7 +359,7 @@ fn alone(folder: &TempDir) -> (Node, String) {
 async fn a_question_of_a_peer_may_not_be_long() {
     let folder = TempDir::new().unwrap();
     let (_node, peer) = alone(&folder);
-    let channel = client::raw::connect(peer).await.unwrap().channel();
+    let channel = holdfast_client::raw::connect(peer).await.unwrap().channel();
     // It does not say who calls: such a message is read before anybody asks.
     let long = LeasesRequest {
         renew: vec![1; 5 << 20],
@@ -373,7 +373,7 @@ async fn a_question_of_a_peer_may_not_be_long() {
 async fn a_member_accepts_no_call_in_its_own_name() {
     let folder = TempDir::new().unwrap();
     let (node, peer) = alone(&folder);
-    let status = client::raw::connect(node.endpoint.clone())
+    let status = holdfast_client::raw::connect(node.endpoint.clone())
         .await
         .unwrap()
         .status()
@@ -381,7 +381,7 @@ async fn a_member_accepts_no_call_in_its_own_name() {
         .unwrap();
     let request =
         crate::tls::as_member(stream::empty::<ForwardRequest>(), &status, status.member_id);
-    let channel = client::raw::connect(peer).await.unwrap().channel();
+    let channel = holdfast_client::raw::connect(peer).await.unwrap().channel();
     let refused = PeerClient::new(channel).forward(request).await.unwrap_err();
     assert!(
         refused
@@ -398,14 +398,14 @@ fn the_peer_port_answers_no_browser() {
     let endpoint = peer.trim_start_matches("http://");
     // A page that made its own name point to this port could ask for the ids of all members, and then act as one.
     let path = "/holdfast.peer.v1.Peer/Members";
-    let answer = testkit::http::post(endpoint, path, "\0\0\0\0\0");
+    let answer = holdfast_testkit::http::post(endpoint, path, "\0\0\0\0\0");
     assert_eq!((answer.status, &*answer.body), (505, ""));
 }
 
 #[tokio::test]
 async fn a_learner_that_follows_a_forged_leader_hears_the_true_one_again() {
     let folder = TempDir::new().unwrap();
-    let peers = [(); 2].map(|()| format!("http://127.0.0.1:{}", testkit::free_port()));
+    let peers = [(); 2].map(|()| format!("http://127.0.0.1:{}", holdfast_testkit::free_port()));
     let start = |name: &str, peer: &str, state: &str, members: &str| {
         let flags = [
             "--name",
@@ -427,7 +427,7 @@ async fn a_learner_that_follows_a_forged_leader_hears_the_true_one_again() {
     let url = format!("--peer-urls={}", peers[1]);
     insist(&voter.endpoint, &["member", "add", "d", "--learner", &url]);
     let learner = start("d", &peers[1], "existing", &both);
-    let learner = client::raw::connect(learner.endpoint.clone())
+    let learner = holdfast_client::raw::connect(learner.endpoint.clone())
         .await
         .unwrap();
     let status = learner.status().await.unwrap();
@@ -450,7 +450,7 @@ async fn a_learner_that_follows_a_forged_leader_hears_the_true_one_again() {
         ..AppendRequest::default()
     };
     let request = forger.request(header.member_id, stream::iter([heartbeat]));
-    let channel = client::raw::connect(peers[1].clone())
+    let channel = holdfast_client::raw::connect(peers[1].clone())
         .await
         .unwrap()
         .channel();
@@ -459,7 +459,9 @@ async fn a_learner_that_follows_a_forged_leader_hears_the_true_one_again() {
     assert!(matches!(answer.result, Some(Appended::Matched(_))));
 
     let voter = start("a", &peers[0], "new", &alone);
-    let client = client::raw::connect(voter.endpoint.clone()).await.unwrap();
+    let client = holdfast_client::raw::connect(voter.endpoint.clone())
+        .await
+        .unwrap();
     let here = ListOptions {
         serializable: true,
         ..ListOptions::default()

@@ -6,15 +6,15 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use client::Client;
+use holdfast_client::Client;
 use rustix::process::{Pid, kill_process};
 use tempfile::TempDir;
 
-use testkit::Signal;
-use testkit::certificates::Authority;
-use testkit::eventually;
-use testkit::eventually_async;
-use testkit::{Cluster, NAMES};
+use holdfast_testkit::Signal;
+use holdfast_testkit::certificates::Authority;
+use holdfast_testkit::eventually;
+use holdfast_testkit::eventually_async;
+use holdfast_testkit::{Cluster, NAMES};
 
 /// A program that runs. If the test fails, it shows what the program said.
 struct Program {
@@ -36,7 +36,7 @@ impl Program {
 
     /// Starts a test of `kube-apiserver-check`.
     fn check(test: &str, folder: &Path, variables: &[(&str, String)]) -> Self {
-        let mut command = Command::new(testkit::tool("kube-apiserver-check"));
+        let mut command = Command::new(holdfast_testkit::tool("kube-apiserver-check"));
         command
             .args(["-test.timeout=5m", "-test.run", &format!("^{test}$")])
             .envs(variables.iter().cloned());
@@ -73,8 +73,8 @@ impl Drop for Program {
 /// A client of each member. The folder has the certificates.
 async fn clients(pki: &Path, endpoints: &[String]) -> Vec<Client> {
     let read = |name: &str| std::fs::read(pki.join(name)).unwrap();
-    let options = client::Options {
-        tls: client::Tls {
+    let options = holdfast_client::Options {
+        tls: holdfast_client::Tls {
             ca: read("ca.crt"),
             certificate: read("admin.crt"),
             key: read("admin.key"),
@@ -112,7 +112,7 @@ fn start() -> (Cluster, [String; NAMES.len()]) {
     let mut cluster = Cluster::new(3).election_timeout(1000);
     let authority = Authority::new(cluster.folder.path(), "ca");
     authority.issue("admin", &[]);
-    let endpoints = NAMES.map(|_| format!("https://127.0.0.1:{}", testkit::free_port()));
+    let endpoints = NAMES.map(|_| format!("https://127.0.0.1:{}", holdfast_testkit::free_port()));
     for (place, name) in NAMES.iter().enumerate() {
         authority.issue(name, &["127.0.0.1"]);
         cluster.peers[place] = cluster.peers[place].replace("http:", "https:");
@@ -172,8 +172,8 @@ async fn kube_apiservers_storage_package_loses_nothing_while_members_are_killed(
 async fn a_control_plane_loses_nothing_while_members_are_killed() {
     let holdfast = env!("CARGO_BIN_EXE_holdfast-tested");
     let folder = TempDir::new().unwrap();
-    let base_port = testkit::free_base_port();
-    let tools = testkit::tools().join("bin");
+    let base_port = holdfast_testkit::free_base_port();
+    let tools = holdfast_testkit::tools().join("bin");
     let path = std::env::var("PATH").unwrap();
     let script =
         Path::new(env!("CARGO_MANIFEST_DIR")).join("../../jepsen/kubernetes/control-plane.sh");

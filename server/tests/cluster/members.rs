@@ -3,24 +3,24 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use client::ListOptions;
-use proto::etcd::etcdserverpb::cluster_client::ClusterClient;
-use proto::etcd::etcdserverpb::kv_client::KvClient;
-use proto::etcd::etcdserverpb::lease_client::LeaseClient;
-use proto::etcd::etcdserverpb::{
+use holdfast_client::ListOptions;
+use holdfast_proto::etcd::etcdserverpb::cluster_client::ClusterClient;
+use holdfast_proto::etcd::etcdserverpb::kv_client::KvClient;
+use holdfast_proto::etcd::etcdserverpb::lease_client::LeaseClient;
+use holdfast_proto::etcd::etcdserverpb::{
     HashKvRequest, LeaseGrantRequest, LeaseKeepAliveRequest, MemberRemoveRequest, PutRequest,
 };
-use proto::peer::ReadIndexRequest;
-use proto::peer::peer_client::PeerClient;
+use holdfast_proto::peer::ReadIndexRequest;
+use holdfast_proto::peer::peer_client::PeerClient;
 use tempfile::TempDir;
 
 use crate::clients::Clients as _;
 use crate::upgrade::NEXT;
-use testkit::check;
-use testkit::eventually;
-use testkit::eventually_async;
-use testkit::{Cluster, NAMES, TIMEOUT};
-use testkit::{Node, Signal};
+use holdfast_testkit::check;
+use holdfast_testkit::eventually;
+use holdfast_testkit::eventually_async;
+use holdfast_testkit::{Cluster, NAMES, TIMEOUT};
+use holdfast_testkit::{Node, Signal};
 
 fn serializable() -> ListOptions {
     ListOptions {
@@ -137,7 +137,7 @@ async fn leadership_is_moved_by_the_real_etcdctl() {
         .map(|place| cluster.node(place).endpoint.clone())
         .collect();
     let run = |endpoint: &str, id: u64| {
-        let output = Command::new(testkit::etcdctl())
+        let output = Command::new(holdfast_testkit::etcdctl())
             .args(["--endpoints", endpoint, "move-leader", &format!("{id:x}")])
             .output()
             .unwrap();
@@ -157,7 +157,7 @@ async fn leadership_is_moved_by_the_real_etcdctl() {
 /// Runs etcdctl until it succeeds.
 pub(crate) fn insist(endpoint: &str, arguments: &[&str]) -> String {
     eventually(&format!("etcdctl {arguments:?}"), || {
-        let output = Command::new(testkit::etcdctl())
+        let output = Command::new(holdfast_testkit::etcdctl())
             .args(["--endpoints", endpoint])
             .args(arguments)
             .output()
@@ -178,7 +178,7 @@ async fn members_are_added_and_removed_with_the_real_etcdctl() {
     }
     let leader = cluster.leader();
     let endpoint = cluster.node(leader).endpoint.clone();
-    let peer = format!("http://127.0.0.1:{}", testkit::free_port());
+    let peer = format!("http://127.0.0.1:{}", holdfast_testkit::free_port());
     let url = format!("--peer-urls={peer}");
     // As in etcd, a cluster refuses this in its first five seconds.
     let added = insist(&endpoint, &["member", "add", "d", "--learner", &url]);
@@ -205,7 +205,9 @@ async fn members_are_added_and_removed_with_the_real_etcdctl() {
     let folder = cluster.folder.path().join("d");
     let mut fourth = Node::launch(&[], &folder, &flags);
     fourth.wait_for_log("ready to serve client requests");
-    let client = client::raw::connect(fourth.endpoint.clone()).await.unwrap();
+    let client = holdfast_client::raw::connect(fourth.endpoint.clone())
+        .await
+        .unwrap();
     let error = client.get("key-0").await.unwrap_err();
     assert!(
         error.to_string().contains("not supported for learner"),
@@ -362,7 +364,7 @@ async fn a_removed_member_can_be_switched_off_as_soon_as_its_removal_is_acknowle
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn no_write_is_lost_while_a_single_member_cluster_grows_and_shrinks() {
     let folder = TempDir::new().unwrap();
-    let peers = [(); 2].map(|()| format!("http://127.0.0.1:{}", testkit::free_port()));
+    let peers = [(); 2].map(|()| format!("http://127.0.0.1:{}", holdfast_testkit::free_port()));
     let launch = |name: &str, place: usize, members: &str, state: &str| {
         let (url, state) = (&peers[place], format!("--initial-cluster-state={state}"));
         let flags = [
@@ -383,7 +385,9 @@ async fn no_write_is_lost_while_a_single_member_cluster_grows_and_shrinks() {
     };
     let alone = format!("first={}", peers[0]);
     let first = launch("first", 0, &alone, "new");
-    let client = client::raw::connect(first.endpoint.clone()).await.unwrap();
+    let client = holdfast_client::raw::connect(first.endpoint.clone())
+        .await
+        .unwrap();
     let (stop, is_over) = tokio::sync::watch::channel(false);
     let (tell, mut written) = tokio::sync::watch::channel(());
     let mut writes_go_on = async || {
@@ -423,7 +427,9 @@ async fn no_write_is_lost_while_a_single_member_cluster_grows_and_shrinks() {
         insist(&first.endpoint, &["member", "promote", &id]);
         writes_go_on().await;
         let hash = async |endpoint: &str, revision: i64| {
-            let client = client::raw::connect(endpoint.to_owned()).await.unwrap();
+            let client = holdfast_client::raw::connect(endpoint.to_owned())
+                .await
+                .unwrap();
             let request = HashKvRequest { revision };
             client.maintenance().hash_kv(request).await
         };
@@ -444,7 +450,9 @@ async fn no_write_is_lost_while_a_single_member_cluster_grows_and_shrinks() {
     let (acknowledged, tried) = writer.await.unwrap();
     first.wait();
     let first = launch("first", 0, &alone, "new");
-    let client = client::raw::connect(first.endpoint.clone()).await.unwrap();
+    let client = holdfast_client::raw::connect(first.endpoint.clone())
+        .await
+        .unwrap();
     let found = client.get("count").await.unwrap().unwrap();
     let found: u64 = String::from_utf8_lossy(&found.value).parse().unwrap();
     assert!(
@@ -505,7 +513,7 @@ async fn a_member_far_behind_installs_a_snapshot_while_writes_continue() {
 fn a_peer_of_another_cluster_is_refused_and_logged_once() {
     let mut cluster = Cluster::new(3).started();
     let folder = TempDir::new().unwrap();
-    let own = format!("http://127.0.0.1:{}", testkit::free_port());
+    let own = format!("http://127.0.0.1:{}", holdfast_testkit::free_port());
     let stranger = Node::launch(
         &[],
         folder.path(),
@@ -544,7 +552,10 @@ async fn an_unknown_peer_is_refused_and_logged_once() {
         request
     };
     let endpoint = cluster.peers[0].trim_start_matches("http://").to_owned();
-    let channel = client::raw::connect(endpoint).await.unwrap().channel();
+    let channel = holdfast_client::raw::connect(endpoint)
+        .await
+        .unwrap()
+        .channel();
     let mut peer = PeerClient::new(channel);
     for _ in 0..3 {
         let refusal = peer

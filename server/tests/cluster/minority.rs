@@ -3,10 +3,10 @@
 use std::process::Command;
 
 use crate::clients::Clients as _;
-use testkit::Cluster;
-use testkit::check;
-use testkit::eventually;
-use testkit::{etcdctl, http};
+use holdfast_testkit::Cluster;
+use holdfast_testkit::check;
+use holdfast_testkit::eventually;
+use holdfast_testkit::{etcdctl, http};
 
 /// The values of a metric, one for each peer.
 fn of_peers(endpoint: &str, name: &str) -> Vec<f64> {

@@ -5,18 +5,20 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use client::{Client, ListOptions};
+use holdfast_client::{Client, ListOptions};
 use tempfile::TempDir;
 
-use testkit::Node;
-use testkit::eventually_async;
-use testkit::{Cluster, NAMES};
+use holdfast_testkit::Node;
+use holdfast_testkit::eventually_async;
+use holdfast_testkit::{Cluster, NAMES};
 
 /// How long a test watches for something that must not happen.
 const SHORT: Duration = Duration::from_secs(3);
 
 async fn client(node: &Node) -> Client {
-    client::raw::connect(node.endpoint.clone()).await.unwrap()
+    holdfast_client::raw::connect(node.endpoint.clone())
+        .await
+        .unwrap()
 }
 
 /// Exit code, standard output and standard error; without a terminal.
@@ -38,7 +40,7 @@ fn recover(data_dir: &Path, flags: &[&str]) -> (Option<i32>, String, String) {
 }
 
 fn etcdctl(endpoint: &str, arguments: &[&str]) -> (bool, String) {
-    let output = Command::new(testkit::etcdctl())
+    let output = Command::new(holdfast_testkit::etcdctl())
         .args(["--endpoints", endpoint])
         .args(arguments)
         .output()
@@ -93,7 +95,7 @@ async fn a_surviving_member_becomes_a_new_cluster_with_its_whole_log() {
     // Alone, the survivor answers no linearizable read.
     let alone = cluster.launch(survivor);
     let asked = async {
-        client::raw::connect(alone.endpoint.clone())
+        holdfast_client::raw::connect(alone.endpoint.clone())
             .await?
             .get("key-0")
             .await

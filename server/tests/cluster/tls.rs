@@ -4,20 +4,22 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use futures_util::stream;
-use proto::etcd::etcdserverpb::cluster_client::ClusterClient;
-use proto::etcd::etcdserverpb::{MemberAddRequest, MemberRemoveRequest, MoveLeaderRequest};
-use proto::peer::peer_client::PeerClient;
-use proto::peer::{AppendRequest, HelloRequest, MembersRequest, Vote};
+use holdfast_proto::etcd::etcdserverpb::cluster_client::ClusterClient;
+use holdfast_proto::etcd::etcdserverpb::{
+    MemberAddRequest, MemberRemoveRequest, MoveLeaderRequest,
+};
+use holdfast_proto::peer::peer_client::PeerClient;
+use holdfast_proto::peer::{AppendRequest, HelloRequest, MembersRequest, Vote};
 use tonic::transport::Channel;
 
 use crate::clients::Clients as _;
 use crate::members::insist;
-use testkit::Node;
-use testkit::certificates::Authority;
-use testkit::check;
-use testkit::eventually;
-use testkit::eventually_async;
-use testkit::{Cluster, NAMES};
+use holdfast_testkit::Node;
+use holdfast_testkit::certificates::Authority;
+use holdfast_testkit::check;
+use holdfast_testkit::eventually;
+use holdfast_testkit::eventually_async;
+use holdfast_testkit::{Cluster, NAMES};
 
 /// The flags of a member for TLS with its peers. Its certificate is `<name>.crt`.
 fn flags(authority: &Authority, name: &str) -> Vec<String> {
@@ -42,7 +44,7 @@ fn prepare() -> (Cluster, Authority) {
     for (place, name) in NAMES.iter().enumerate() {
         let host = format!("127.0.0.{}", place + 1);
         authority.issue(name, &[&host]);
-        cluster.peers[place] = format!("https://{host}:{}", testkit::free_port());
+        cluster.peers[place] = format!("https://{host}:{}", holdfast_testkit::free_port());
         cluster.flags[place].extend(flags(&authority, name));
     }
     (cluster, authority)
@@ -55,8 +57,8 @@ async fn connect(
     shown: &str,
 ) -> Result<PeerClient<Channel>, String> {
     let read = |name: &str| std::fs::read(authority.file(name)).unwrap();
-    let options = client::Options {
-        tls: client::Tls {
+    let options = holdfast_client::Options {
+        tls: holdfast_client::Tls {
             ca: read("ca.crt"),
             certificate: read(&format!("{shown}.crt")),
             key: read(&format!("{shown}.key")),
@@ -70,7 +72,11 @@ async fn connect(
 }
 
 /// A request to the member with this status, in the name of another one.
-pub(crate) fn as_member<T>(message: T, to: &client::Status, from: u64) -> tonic::Request<T> {
+pub(crate) fn as_member<T>(
+    message: T,
+    to: &holdfast_client::Status,
+    from: u64,
+) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
     for (name, id) in [
         ("holdfast-cluster", to.cluster_id),
@@ -176,7 +182,7 @@ async fn a_caller_must_show_a_valid_certificate_of_the_member_that_it_claims_to_
     }
     // Without a certificate, or without TLS, there is no answer at all.
     let bare = cluster.peers[0].replace("https:", "http:");
-    let bare = client::raw::connect(bare)
+    let bare = holdfast_client::raw::connect(bare)
         .await
         .map(|client| client.channel());
     if let Ok(channel) = bare {
@@ -229,7 +235,7 @@ async fn a_member_that_was_away_follows_a_leader_that_was_added_meanwhile() {
     cluster.agree().await;
     cluster.kill(2);
 
-    let peer = format!("https://127.0.0.4:{}", testkit::free_port());
+    let peer = format!("https://127.0.0.4:{}", holdfast_testkit::free_port());
     authority.issue("d", &["127.0.0.4"]);
     let request = MemberAddRequest {
         peer_urls: vec![peer.clone()],
@@ -261,7 +267,9 @@ async fn a_member_that_was_away_follows_a_leader_that_was_added_meanwhile() {
     let mut fourth = Node::launch(&[], &cluster.folder.path().join("d"), &arguments);
     fourth.wait_for_log("ready to serve client requests");
 
-    let new = client::raw::connect(fourth.endpoint.clone()).await.unwrap();
+    let new = holdfast_client::raw::connect(fourth.endpoint.clone())
+        .await
+        .unwrap();
     eventually_async("the new member to lead", async || {
         for place in 0..2 {
             // Only the leader can do this, and the new member may lag behind.
@@ -323,7 +331,7 @@ async fn a_running_cluster_changes_to_tls_member_by_member() {
 #[test]
 fn three_members_over_mtls_take_the_command_lines_of_etcd() {
     let holdfast = PathBuf::from(env!("CARGO_BIN_EXE_holdfast-tested"));
-    for program in [testkit::tool("etcd"), holdfast] {
+    for program in [holdfast_testkit::tool("etcd"), holdfast] {
         serve_over_mtls(&program);
     }
 }
@@ -354,7 +362,7 @@ fn serve_over_mtls(program: &Path) {
             .iter()
             .map(|&place| &*cluster.clients[place])
             .collect();
-        Command::new(testkit::etcdctl())
+        Command::new(holdfast_testkit::etcdctl())
             .args(["--endpoints", &endpoints.join(",")])
             .args(["--cacert", &authority.file("ca.crt")])
             .args(["--cert", &authority.file("user.crt")])

@@ -9,16 +9,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use client::{Keys, ListOptions};
-use store::FEATURE_LEVEL;
+use holdfast_client::{Keys, ListOptions};
+use holdfast_state::FEATURE_LEVEL;
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
 
 use crate::clients::Clients as _;
 use crate::members::insist;
-use testkit::Node;
-use testkit::eventually_async;
-use testkit::{Cluster, NAMES};
+use holdfast_testkit::Node;
+use holdfast_testkit::eventually_async;
+use holdfast_testkit::{Cluster, NAMES};
 
 /// Starts the binary as the next version.
 pub(crate) const NEXT: &[&str] = &["env", "HOLDFAST_NEXT_VERSION=1"];
@@ -44,7 +44,7 @@ async fn write(place: usize, shared: Arc<Shared>) -> Vec<String> {
     let is_over = || shared.is_over.load(Ordering::Relaxed);
     while !is_over() {
         let endpoint = shared.endpoints[place].clone();
-        if let Ok(client) = client::raw::connect(endpoint).await {
+        if let Ok(client) = holdfast_client::raw::connect(endpoint).await {
             while !is_over() {
                 tried += 1;
                 let key = format!("{place}/{tried}");
@@ -160,7 +160,7 @@ async fn the_last_release_is_upgraded_under_load() {
     cluster.start_all();
     cluster.put(0, "before", "value").await;
     let load = Load::start(&cluster);
-    cluster.program = testkit::holdfast();
+    cluster.program = holdfast_testkit::holdfast();
     for index in 0..NAMES.len() {
         replace(&mut cluster, index, THIS, index == 1);
         cluster.put(index, "during", "value").await;
@@ -213,7 +213,7 @@ async fn members_go_back_to_the_old_version_until_all_are_upgraded() {
 #[test]
 fn a_new_member_joins_only_if_it_knows_the_level_of_the_cluster() {
     let folder = TempDir::new().unwrap();
-    let peers = [(); 2].map(|()| format!("http://127.0.0.1:{}", testkit::free_port()));
+    let peers = [(); 2].map(|()| format!("http://127.0.0.1:{}", holdfast_testkit::free_port()));
     let members = format!("a={},b={}", peers[0], peers[1]);
     let launch = |version: &[&str], place: usize, members: &str, state: &str| {
         let (name, url) = (NAMES[place], &peers[place]);

@@ -2,18 +2,18 @@
 
 use std::process::Command;
 
-use client::Client;
-use proto::etcd::authpb::Permission;
-use proto::etcd::authpb::permission::Type;
-use proto::etcd::etcdserverpb::auth_client::AuthClient;
-use proto::etcd::etcdserverpb::{
+use holdfast_client::Client;
+use holdfast_proto::etcd::authpb::Permission;
+use holdfast_proto::etcd::authpb::permission::Type;
+use holdfast_proto::etcd::etcdserverpb::auth_client::AuthClient;
+use holdfast_proto::etcd::etcdserverpb::{
     AuthEnableRequest, AuthRoleAddRequest, AuthRoleGrantPermissionRequest, AuthUserAddRequest,
     AuthUserGrantRoleRequest, AuthenticateRequest, RangeRequest,
 };
 use tonic::Request;
 
 use crate::clients::Clients as _;
-use testkit::Cluster;
+use holdfast_testkit::Cluster;
 
 async fn add_user(client: &Client, name: &str) {
     let request = AuthUserAddRequest {

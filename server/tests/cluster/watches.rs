@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use client::raw::{End, Stream, StreamOptions};
-use client::{Client, Keys, Options};
+use holdfast_client::raw::{End, Stream, StreamOptions};
+use holdfast_client::{Client, Keys, Options};
 use tonic::Code;
 
 use crate::clients::Clients as _;
-use testkit::Signal;
-use testkit::eventually_async;
-use testkit::{Cluster, TIMEOUT};
+use holdfast_testkit::Signal;
+use holdfast_testkit::eventually_async;
+use holdfast_testkit::{Cluster, TIMEOUT};
 
 /// A client for each member. Its connection survives a long pause of the member.
 async fn clients(cluster: &Cluster) -> Vec<Client> {

@@ -10,8 +10,8 @@ use rustix::process::{Pid, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use testkit::eventually;
-use testkit::{Node, Signal};
+use holdfast_testkit::eventually;
+use holdfast_testkit::{Node, Signal};
 
 const HOLDFAST: &str = env!("CARGO_BIN_EXE_holdfast-tested");
 
@@ -172,7 +172,7 @@ fn await_ended(pids: &[Pid]) {
 #[test]
 fn three_nodes_start_one_is_killed_and_restarted_and_all_stop() {
     let folder = TempDir::new().unwrap();
-    let base_port = testkit::free_base_port();
+    let base_port = holdfast_testkit::free_base_port();
     let mut dev = Dev::start(folder.path(), base_port, &[]);
     dev.wait_for("etcdctl --endpoints=127.0.0.1:");
     dev.wait_for("All nodes answer;");
@@ -249,7 +249,11 @@ fn three_nodes_start_one_is_killed_and_restarted_and_all_stop() {
 #[test]
 fn nodes_do_not_outlive_the_program_that_started_them() {
     let folder = TempDir::new().unwrap();
-    let mut dev = Dev::start(folder.path(), testkit::free_base_port(), &["--nodes=3"]);
+    let mut dev = Dev::start(
+        folder.path(),
+        holdfast_testkit::free_base_port(),
+        &["--nodes=3"],
+    );
     dev.wait_for("All nodes answer;");
     let pids = dev.pids();
     assert!(pids.iter().all(|pid| is_running(*pid)));
@@ -268,7 +272,7 @@ fn nodes_do_not_outlive_the_program_that_started_them() {
 #[test]
 fn the_fresh_flag_replaces_the_old_cluster_and_one_node_is_enough() {
     let folder = TempDir::new().unwrap();
-    let base_port = testkit::free_base_port();
+    let base_port = holdfast_testkit::free_base_port();
     let mut dev = Dev::start(folder.path(), base_port, &["--nodes", "1"]);
     dev.wait_for("All nodes answer; n1 is the leader.");
     assert_eq!(dev.terminate(), Some(0));
@@ -291,7 +295,7 @@ fn the_fresh_flag_replaces_the_old_cluster_and_one_node_is_enough() {
 #[test]
 fn nodes_with_tls_answer_only_with_the_certificates_of_the_folder() {
     let folder = TempDir::new().unwrap();
-    let base_port = testkit::free_base_port();
+    let base_port = holdfast_testkit::free_base_port();
     let mut dev = Dev::start(folder.path(), base_port, &["--tls"]);
     let line = dev.wait_for("etcdctl --endpoints=https://127.0.0.1:");
     let file = |name: &str| folder.path().join("pki").join(name).display().to_string();
@@ -317,9 +321,9 @@ fn nodes_with_tls_answer_only_with_the_certificates_of_the_folder() {
 fn without_the_resource_api_nodes_take_the_objects_of_a_kube_apiserver() {
     let folder = TempDir::new().unwrap();
     let flags = ["--nodes=1", "--etcd-only"];
-    let mut dev = Dev::start(folder.path(), testkit::free_base_port(), &flags);
+    let mut dev = Dev::start(folder.path(), holdfast_testkit::free_base_port(), &flags);
     dev.wait_for("All nodes answer;");
-    let put = Command::new(testkit::etcdctl())
+    let put = Command::new(holdfast_testkit::etcdctl())
         .args(["--endpoints", &dev.endpoints[0]])
         .args(["put", "/registry/pods/default/web", "{}"])
         .output()
@@ -345,14 +349,14 @@ fn the_error_names_a_port_in_use_and_no_node_starts() {
     let left: Vec<_> = std::fs::read_dir(&dev).unwrap().collect();
     // A start with another port does not contradict what is in the folder.
     assert_eq!(left.len(), 1, "{left:?}");
-    let mut dev = Dev::start(&dev, testkit::free_base_port(), &["--nodes=1"]);
+    let mut dev = Dev::start(&dev, holdfast_testkit::free_base_port(), &["--nodes=1"]);
     dev.wait_for("All nodes answer;");
     assert_eq!(dev.terminate(), Some(0));
 }
 
 #[test]
 fn status_explains_why_no_member_answers_and_fails() {
-    let endpoint = format!("127.0.0.1:{}", testkit::free_port());
+    let endpoint = format!("127.0.0.1:{}", holdfast_testkit::free_port());
     let (code, text) = status(&["--endpoints", &endpoint]);
     assert_eq!(code, Some(1));
     assert!(text.starts_with("It does not answer.\n"), "{text}");
@@ -362,7 +366,7 @@ fn status_explains_why_no_member_answers_and_fails() {
 #[test]
 fn status_recognizes_a_peer_port() {
     let folder = TempDir::new().unwrap();
-    let peer = format!("127.0.0.1:{}", testkit::free_port());
+    let peer = format!("127.0.0.1:{}", holdfast_testkit::free_port());
     let _node = Node::start_with(
         folder.path(),
         &[&format!("--listen-peer-urls=http://{peer}")],

@@ -8,7 +8,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-use testkit::http;
+use holdfast_testkit::http;
 
 const HOLDFAST: &str = env!("CARGO_BIN_EXE_holdfast-tested");
 

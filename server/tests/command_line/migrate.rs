@@ -15,10 +15,10 @@ use std::time::Duration;
 
 use super::flags::holdfast;
 use super::units::{KUBEADM, arguments};
-use testkit::certificates::Authority;
-use testkit::real::check_version;
-use testkit::{Node, free_port};
-use testkit::{tool, tools};
+use holdfast_testkit::certificates::Authority;
+use holdfast_testkit::real::check_version;
+use holdfast_testkit::{Node, free_port};
+use holdfast_testkit::{tool, tools};
 
 const PAGE: &str = include_str!("../../../docs/migrate.md");
 

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use testkit::{Node, free_port, http};
+use holdfast_testkit::{Node, free_port, http};
 
 /// Starts a node in a network namespace of its own, and returns the TCP ports on which it listens.
 fn ports_of(flags: &[&str], says: &str) -> BTreeSet<u16> {
@@ -19,7 +19,7 @@ fn ports_of(flags: &[&str], says: &str) -> BTreeSet<u16> {
         "sh",
     ]);
     command
-        .arg(testkit::holdfast())
+        .arg(holdfast_testkit::holdfast())
         .args(flags)
         .current_dir(folder.path());
     let mut node = Node::spawn(&mut command, String::new(), folder.path());
@@ -41,7 +41,7 @@ fn ports_of(flags: &[&str], says: &str) -> BTreeSet<u16> {
 fn the_api_is_on_without_the_flags_of_etcd_and_the_peer_port_only_with_peer_flags() {
     let probe = Command::new("unshare").args(["--net", "true"]).status();
     if !probe.is_ok_and(|status| status.success()) {
-        return testkit::skip("a network namespace needs root");
+        return holdfast_testkit::skip("a network namespace needs root");
     }
     let (on, off) = ("serving the Kubernetes API", "the Kubernetes API is off");
     let (client, peer) = (

@@ -3,15 +3,15 @@
 use std::path::Path;
 use std::process::Command;
 
-use testkit::real::{Etcd, peer_url, says};
-use testkit::{Node, free_port};
+use holdfast_testkit::real::{Etcd, peer_url, says};
+use holdfast_testkit::{Node, free_port};
 
 /// Starts Holdfast as the member `m1`.
 fn start(data_dir: &Path, peer: &str, cluster: &str) -> Node {
     let client = format!("http://127.0.0.1:{}", free_port());
     let flags = ["--log-format=console"];
     Node::member(
-        &testkit::holdfast(),
+        &holdfast_testkit::holdfast(),
         data_dir,
         "m1",
         [&client, peer],
@@ -44,7 +44,7 @@ fn the_printed_command_copies_the_data_and_keeps_the_name_and_the_address() {
     let command = command.replacen("holdfast", "\"$0\"", 1);
     let restored = Command::new("sh")
         .args(["-c", &command])
-        .arg(testkit::holdfast())
+        .arg(holdfast_testkit::holdfast())
         .current_dir(folder.path())
         .output()
         .unwrap();

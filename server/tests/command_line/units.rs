@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use server::config::Invocation;
+use holdfast_server::config::Invocation;
 
 use super::flags::holdfast;
-use testkit::certificates::Authority;
-use testkit::{Node, free_port, http};
+use holdfast_testkit::certificates::Authority;
+use holdfast_testkit::{Node, free_port, http};
 
 /// What kubeadm 1.37 writes into `/etc/kubernetes/manifests/etcd.yaml` on the first machine of a control plane, without
 /// labels, probes and the like.

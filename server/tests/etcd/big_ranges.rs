@@ -1,18 +1,20 @@
 //! Ranges of any size: every way to ask gets the same answer.
 
-use client::{Client, Keys};
-use proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
-use proto::etcd::etcdserverpb::request_op::Request;
-use proto::etcd::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
-use proto::etcd::mvccpb::KeyValue;
+use holdfast_client::{Client, Keys};
+use holdfast_proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
+use holdfast_proto::etcd::etcdserverpb::request_op::Request;
+use holdfast_proto::etcd::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
+use holdfast_proto::etcd::mvccpb::KeyValue;
 
-use testkit::Node;
+use holdfast_testkit::Node;
 
 /// A node with so little memory that most values are on disk.
 async fn start(folder: &tempfile::TempDir) -> (Node, Client) {
     let data_dir = folder.path().join("data");
     let node = Node::start_with(&data_dir, &["--memory-budget", "64MiB"]);
-    let client = client::raw::connect(node.endpoint.clone()).await.unwrap();
+    let client = holdfast_client::raw::connect(node.endpoint.clone())
+        .await
+        .unwrap();
     (node, client)
 }
 
@@ -137,7 +139,9 @@ async fn unread_range_streams_do_not_block_other_ranges() {
     let mut unread = Vec::new();
     for _ in 0..4 {
         // Streams that nobody reads, each on a connection that it fills.
-        let idle = client::raw::connect(node.endpoint.clone()).await.unwrap();
+        let idle = holdfast_client::raw::connect(node.endpoint.clone())
+            .await
+            .unwrap();
         let mut kv = idle.kv().max_decoding_message_size(usize::MAX);
         unread.push(kv.range_stream(all()).await.unwrap().into_inner());
     }

@@ -4,19 +4,19 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use client::{Client, Keys};
-use proto::etcd::etcdserverpb::{CompactionRequest, RangeRequest};
-use store::engine::rocks::{RocksEngine, RocksOptions};
-use store::engine::{Family, StateEngine, Step};
-use store::{layout, snapshot};
+use holdfast_client::{Client, Keys};
+use holdfast_proto::etcd::etcdserverpb::{CompactionRequest, RangeRequest};
+use holdfast_state::engine::rocks::{RocksEngine, RocksOptions};
+use holdfast_state::engine::{Family, StateEngine, Step};
+use holdfast_state::{layout, snapshot};
 use tonic::{Code, Request};
 
-use testkit::eventually;
-use testkit::eventually_async;
-use testkit::{Node, http};
+use holdfast_testkit::eventually;
+use holdfast_testkit::eventually_async;
+use holdfast_testkit::{Node, http};
 
 async fn connect(node: &Node) -> Client {
-    client::raw::connect(format!("http://{}", node.endpoint))
+    holdfast_client::raw::connect(format!("http://{}", node.endpoint))
         .await
         .unwrap()
 }

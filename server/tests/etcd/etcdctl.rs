@@ -3,10 +3,10 @@
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Output, Stdio};
 
-use testkit::Node;
+use holdfast_testkit::Node;
 
 fn etcdctl(node: &Node, arguments: &[&str]) -> Output {
-    Command::new(testkit::etcdctl())
+    Command::new(holdfast_testkit::etcdctl())
         .env("ETCDCTL_API", "3")
         .args(["--endpoints", &node.endpoint])
         .args(arguments)
@@ -83,7 +83,7 @@ fn etcdctl_runs_transactions() {
     let node = Node::start(&folder.path().join("data"));
     says(&node, &["put", "k", "1"]);
     let txn = |text: &str| {
-        let mut child = Command::new(testkit::etcdctl())
+        let mut child = Command::new(holdfast_testkit::etcdctl())
             .args(["--endpoints", &node.endpoint, "txn"])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -116,7 +116,7 @@ fn etcdctl_watches_from_now_and_from_the_past() {
     let folder = tempfile::tempdir().unwrap();
     let node = Node::start(&folder.path().join("data"));
     says(&node, &["put", "w/a", "1"]);
-    let mut watch = Command::new(testkit::etcdctl())
+    let mut watch = Command::new(holdfast_testkit::etcdctl())
         .args([
             "--endpoints",
             &node.endpoint,

@@ -2,15 +2,15 @@
 
 use std::process::Command;
 
-use client::Client;
-use proto::etcd::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcd::etcdserverpb::{AlarmRequest, AlarmType};
+use holdfast_client::Client;
+use holdfast_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
+use holdfast_proto::etcd::etcdserverpb::{AlarmRequest, AlarmType};
 
-use testkit::Node;
+use holdfast_testkit::Node;
 
 /// What etcdctl printed, to stdout if it succeeded, else to stderr.
 async fn etcdctl(node: &Node, arguments: &[&str]) -> Result<String, String> {
-    let mut command = Command::new(testkit::etcdctl());
+    let mut command = Command::new(holdfast_testkit::etcdctl());
     command
         .env("ETCDCTL_API", "3")
         .args(["--endpoints", &node.endpoint])
@@ -29,7 +29,9 @@ async fn etcdctl(node: &Node, arguments: &[&str]) -> Result<String, String> {
 async fn start(flags: &[&str]) -> (tempfile::TempDir, Node, Client) {
     let folder = tempfile::tempdir().unwrap();
     let node = Node::start_with(&folder.path().join("data"), flags);
-    let client = client::raw::connect(node.endpoint.clone()).await.unwrap();
+    let client = holdfast_client::raw::connect(node.endpoint.clone())
+        .await
+        .unwrap();
     (folder, node, client)
 }
 

@@ -5,11 +5,11 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use testkit::{Node, http};
+use holdfast_testkit::{Node, http};
 
 /// What etcdctl printed, to stdout if it succeeded, else to stderr.
 fn etcdctl(node: &Node, arguments: &[&str]) -> Result<String, String> {
-    let output = Command::new(testkit::etcdctl())
+    let output = Command::new(holdfast_testkit::etcdctl())
         .args(["--endpoints", &node.endpoint])
         .args(arguments)
         .output()

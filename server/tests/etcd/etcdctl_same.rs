@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use testkit::check;
-use testkit::eventually;
-use testkit::http;
-use testkit::real::{self, Etcd};
-use testkit::{Node, etcdctl};
+use holdfast_testkit::check;
+use holdfast_testkit::eventually;
+use holdfast_testkit::http;
+use holdfast_testkit::real::{self, Etcd};
+use holdfast_testkit::{Node, etcdctl};
 
 /// How a command ended and what it printed.
 #[derive(Debug, PartialEq, Eq)]
@@ -808,8 +808,8 @@ fn keys_are_mirrored_to_etcd_and_back() {
 
 #[test]
 fn protobuf_output_of_etcdctl_can_be_decoded() {
+    use holdfast_proto::etcd::etcdserverpb::RangeResponse;
     use prost::Message;
-    use proto::etcd::etcdserverpb::RangeResponse;
     let folder = tempfile::tempdir().unwrap();
     let node = Node::start(&folder.path().join("data"));
     assert_eq!(run(&node.endpoint, &["put", "a", "1"], "").output, "OK\n");

@@ -7,16 +7,16 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use holdfast_state::bolt::read::Database;
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
-use store::bolt::read::Database;
 
-use testkit::http::{Answer, call, chunk, get, head, open, post};
-use testkit::real::Etcd;
-use testkit::{Node, free_port};
+use holdfast_testkit::http::{Answer, call, chunk, get, head, open, post};
+use holdfast_testkit::real::Etcd;
+use holdfast_testkit::{Node, free_port};
 
 fn start(flags: &[&str]) -> (tempfile::TempDir, Node) {
     let folder = tempfile::tempdir().unwrap();
@@ -571,7 +571,7 @@ fn telling(answer: &Answer) -> Vec<&(String, String)> {
 
 #[test]
 fn the_real_etcd_answers_the_same() {
-    testkit::real::check_version();
+    holdfast_testkit::real::check_version();
     let etcd = Etcd::start();
     let (_folder, node) = start(&["--cors=*"]);
     let (a, b, c) = (base64("a"), base64("b"), base64("c"));

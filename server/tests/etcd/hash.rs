@@ -3,17 +3,17 @@
 use std::path::Path;
 use std::process::Command;
 
-use client::Client;
-use proto::etcd::etcdserverpb::request_op::Request;
-use proto::etcd::etcdserverpb::{
+use holdfast_client::Client;
+use holdfast_proto::etcd::etcdserverpb::request_op::Request;
+use holdfast_proto::etcd::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, HashKvRequest, HashRequest, PutRequest, RequestOp,
     TxnRequest,
 };
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use testkit::Node;
-use testkit::real::{Etcd, peer_url};
+use holdfast_testkit::Node;
+use holdfast_testkit::real::{Etcd, peer_url};
 
 /// Random commands of the comparison.
 const STEPS: usize = 1_500;
@@ -21,7 +21,9 @@ const STEPS: usize = 1_500;
 /// Starts the real etcd, and connects to it.
 async fn etcd_on(data_dir: &Path) -> (Etcd, Client) {
     let etcd = Etcd::start_on(data_dir, &peer_url(), &["--unsafe-no-fsync"]);
-    let client = client::raw::connect(etcd.endpoint.clone()).await.unwrap();
+    let client = holdfast_client::raw::connect(etcd.endpoint.clone())
+        .await
+        .unwrap();
     (etcd, client)
 }
 
@@ -169,11 +171,13 @@ async fn take(client: &Client, step: &Step) -> Seen {
 
 #[tokio::test]
 async fn hash_kv_is_the_same_as_in_etcd_after_random_commands() {
-    let seed = testkit::seed();
+    let seed = holdfast_testkit::seed();
     let mut random = StdRng::seed_from_u64(seed);
     let folder = tempfile::tempdir().unwrap();
     let node = Node::start(&folder.path().join("holdfast"));
-    let ours = client::raw::connect(node.endpoint.clone()).await.unwrap();
+    let ours = holdfast_client::raw::connect(node.endpoint.clone())
+        .await
+        .unwrap();
     let (etcd, theirs) = etcd_on(&folder.path().join("etcd")).await;
 
     // Each compaction of etcd stores a hash of its revision, computed as of the compaction before. etcd answers with it
@@ -218,7 +222,9 @@ async fn hash_kv_is_the_same_as_in_etcd_after_random_commands() {
 async fn a_store_without_live_keys_hashes_as_etcds_does() {
     let folder = tempfile::tempdir().unwrap();
     let node = Node::start(&folder.path().join("holdfast"));
-    let ours = client::raw::connect(node.endpoint.clone()).await.unwrap();
+    let ours = holdfast_client::raw::connect(node.endpoint.clone())
+        .await
+        .unwrap();
     let (_etcd, theirs) = etcd_on(&folder.path().join("etcd")).await;
     let put = |number| {
         Step::Put(PutRequest {
@@ -268,7 +274,9 @@ async fn a_store_without_live_keys_hashes_as_etcds_does() {
 async fn the_hash_changes_with_the_data_and_etcdctl_prints_the_kv_hash() {
     let folder = tempfile::tempdir().unwrap();
     let node = Node::start(&folder.path().join("data"));
-    let client = client::raw::connect(node.endpoint.clone()).await.unwrap();
+    let client = holdfast_client::raw::connect(node.endpoint.clone())
+        .await
+        .unwrap();
     let hash = async || {
         let answer = client.maintenance().hash(HashRequest {}).await.unwrap();
         answer.into_inner().hash
@@ -280,7 +288,7 @@ async fn the_hash_changes_with_the_data_and_etcdctl_prints_the_kv_hash() {
 
     let request = HashKvRequest { revision: 0 };
     let answer = client.maintenance().hash_kv(request).await.unwrap();
-    let output = Command::new(testkit::etcdctl())
+    let output = Command::new(holdfast_testkit::etcdctl())
         .args(["--endpoints", &node.endpoint, "endpoint", "hashkv"])
         .output()
         .unwrap();

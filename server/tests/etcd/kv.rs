@@ -1,25 +1,25 @@
 //! The rules of etcd's KV service as a client meets them on the wire.
 
-use client::{Client, Keys, ListOptions};
-use prost::Message;
-use proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use proto::etcd::etcdserverpb::request_op::Request;
-use proto::etcd::etcdserverpb::response_op::Response;
-use proto::etcd::etcdserverpb::{
+use holdfast_client::{Client, Keys, ListOptions};
+use holdfast_proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use holdfast_proto::etcd::etcdserverpb::request_op::Request;
+use holdfast_proto::etcd::etcdserverpb::response_op::Response;
+use holdfast_proto::etcd::etcdserverpb::{
     AlarmRequest, CompactionRequest, Compare, DeleteRangeRequest, MemberListRequest, PutRequest,
     RangeRequest, RangeStreamResponse, RequestOp, StatusRequest, TxnRequest,
 };
-use proto::health::HealthCheckRequest;
-use proto::health::health_check_response::ServingStatus;
+use holdfast_proto::health::HealthCheckRequest;
+use holdfast_proto::health::health_check_response::ServingStatus;
+use prost::Message;
 use tonic::{Code, Status};
 
-use testkit::Node;
+use holdfast_testkit::Node;
 
 /// A fresh node and a client of it; the folder is deleted when it is dropped.
 async fn start() -> (tempfile::TempDir, Node, Client) {
     let folder = tempfile::tempdir().expect("a folder");
     let node = Node::start(&folder.path().join("data"));
-    let client = client::raw::connect(node.endpoint.clone())
+    let client = holdfast_client::raw::connect(node.endpoint.clone())
         .await
         .expect("the node serves");
     (folder, node, client)
@@ -453,7 +453,7 @@ async fn status_members_alarms_and_health_describe_a_working_node() {
     assert_eq!(status.version, "3.7.1");
     let (storage, own) = status.storage_version.split_once('+').unwrap();
     // A member that is alone agrees with itself from its first write on.
-    let level = format!(".level-{}", store::FEATURE_LEVEL);
+    let level = format!(".level-{}", holdfast_state::FEATURE_LEVEL);
     assert!(storage == "3.7.0" && own.ends_with(&level), "{own}");
     assert!(status.db_size > 0 && status.db_size_in_use <= status.db_size);
     assert!(status.raft_index >= status.raft_applied_index && status.raft_applied_index > 0);
@@ -470,7 +470,7 @@ async fn status_members_alarms_and_health_describe_a_working_node() {
     assert_eq!(alarms.alarms, []);
 
     let mut cluster =
-        proto::etcd::etcdserverpb::cluster_client::ClusterClient::new(client.channel());
+        holdfast_proto::etcd::etcdserverpb::cluster_client::ClusterClient::new(client.channel());
     let list = cluster
         .member_list(MemberListRequest { linearizable: true })
         .await
@@ -484,7 +484,7 @@ async fn status_members_alarms_and_health_describe_a_working_node() {
         [format!("http://{}", node.endpoint)]
     );
 
-    let mut health = proto::health::health_client::HealthClient::new(client.channel());
+    let mut health = holdfast_proto::health::health_client::HealthClient::new(client.channel());
     let check = health
         .check(HealthCheckRequest::default())
         .await
@@ -500,7 +500,7 @@ async fn status_members_alarms_and_health_describe_a_working_node() {
 #[tokio::test]
 async fn a_health_watch_reports_that_the_server_stops() {
     let (_folder, node, client) = start().await;
-    let mut health = proto::health::health_client::HealthClient::new(client.channel());
+    let mut health = holdfast_proto::health::health_client::HealthClient::new(client.channel());
     let mut changes = health
         .watch(HealthCheckRequest::default())
         .await

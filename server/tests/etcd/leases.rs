@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use testkit::eventually;
-use testkit::http::{self, post};
-use testkit::real::{self, Etcd};
-use testkit::{Node, etcdctl};
+use holdfast_testkit::eventually;
+use holdfast_testkit::http::{self, post};
+use holdfast_testkit::real::{self, Etcd};
+use holdfast_testkit::{Node, etcdctl};
 
 fn start() -> (tempfile::TempDir, Node) {
     let folder = tempfile::tempdir().unwrap();
@@ -89,7 +89,7 @@ impl Running {
 
     fn interrupt(&self) {
         let pid = rustix::process::Pid::from_child(&self.child);
-        rustix::process::kill_process(pid, testkit::Signal::INT).unwrap();
+        rustix::process::kill_process(pid, holdfast_testkit::Signal::INT).unwrap();
     }
 
     fn line(&mut self) -> String {

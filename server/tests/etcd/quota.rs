@@ -1,16 +1,16 @@
 //! The quota through gRPC: exceeded, alarm raised, room made, alarm cleared, and writes work again.
 
-use client::Client;
-use proto::etcd::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcd::etcdserverpb::request_op::Request;
-use proto::etcd::etcdserverpb::{
+use holdfast_client::Client;
+use holdfast_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
+use holdfast_proto::etcd::etcdserverpb::request_op::Request;
+use holdfast_proto::etcd::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmType, CompactionRequest, DefragmentRequest, DeleteRangeRequest,
     PutRequest, RangeRequest, RequestOp, StatusRequest, StatusResponse, TxnRequest,
 };
 use tonic::{Code, Status};
 
-use testkit::Node;
-use testkit::eventually_async;
+use holdfast_testkit::Node;
+use holdfast_testkit::eventually_async;
 
 const QUOTA: i64 = 24 << 20;
 const VALUE: usize = 512 << 10;
@@ -20,7 +20,7 @@ async fn start(quota: i64) -> (tempfile::TempDir, Node, Client) {
     let quota = quota.to_string();
     let flags = ["--quota-backend-bytes", &quota];
     let node = Node::start_with(&folder.path().join("data"), &flags);
-    let client = client::raw::connect(node.endpoint.clone())
+    let client = holdfast_client::raw::connect(node.endpoint.clone())
         .await
         .expect("the node serves");
     (folder, node, client)
@@ -28,7 +28,7 @@ async fn start(quota: i64) -> (tempfile::TempDir, Node, Client) {
 
 /// A put of bytes that do not compress.
 fn put(key: &str, bytes: usize) -> PutRequest {
-    let value = testkit::noise(bytes);
+    let value = holdfast_testkit::noise(bytes);
     PutRequest {
         key: key.to_owned().into(),
         value: value.into(),
@@ -177,7 +177,7 @@ async fn a_full_database_refuses_puts_until_space_is_freed_and_the_alarm_is_clea
     let quota = QUOTA.to_string();
     let flags = ["--quota-backend-bytes", &quota];
     let node = Node::start_with(&folder.path().join("data"), &flags);
-    let client = client::raw::connect(node.endpoint.clone())
+    let client = holdfast_client::raw::connect(node.endpoint.clone())
         .await
         .expect("serves");
     assert_eq!(alarms(&client).await, [raised]);
@@ -188,7 +188,7 @@ async fn a_full_database_refuses_puts_until_space_is_freed_and_the_alarm_is_clea
     assert!(node.terminate().success());
     let flags = ["--quota-backend-bytes", "1073741824"];
     let node = Node::start_with(&folder.path().join("data"), &flags);
-    let client = client::raw::connect(node.endpoint.clone())
+    let client = holdfast_client::raw::connect(node.endpoint.clone())
         .await
         .expect("serves");
     assert_no_space(client.kv().put(put("tiny", 1)).await);

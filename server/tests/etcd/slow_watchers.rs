@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use proto::etcd::etcdserverpb::watch_client::WatchClient;
-use proto::etcd::etcdserverpb::watch_request::RequestUnion;
-use proto::etcd::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
+use holdfast_proto::etcd::etcdserverpb::watch_client::WatchClient;
+use holdfast_proto::etcd::etcdserverpb::watch_request::RequestUnion;
+use holdfast_proto::etcd::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use tokio_stream::StreamExt as _;
 use tonic::Streaming;
 use tonic::transport::{Channel, Endpoint};
 
-use testkit::Node;
-use testkit::eventually;
+use holdfast_testkit::Node;
+use holdfast_testkit::eventually;
 
 const CONNECTIONS: usize = 10;
 const WATCHERS: usize = 100;
@@ -63,7 +63,9 @@ async fn read_all(watch: &mut Streaming<WatchResponse>) {
 async fn a_thousand_unread_watchers_fall_behind_and_lose_no_events() {
     let folder = tempfile::tempdir().unwrap();
     let node = Node::start(&folder.path().join("data"));
-    let writer = client::raw::connect(node.endpoint.clone()).await.unwrap();
+    let writer = holdfast_client::raw::connect(node.endpoint.clone())
+        .await
+        .unwrap();
     let mut reader = watch(&connect(&node).await, "w0".to_owned()).await;
     let mut silent = Vec::new();
     for connection in 0..CONNECTIONS {
@@ -81,7 +83,7 @@ async fn a_thousand_unread_watchers_fall_behind_and_lose_no_events() {
     reading.await.unwrap();
     // Their events are a gigabyte, and the queues hold 64 MiB: the rest is read from history.
     eventually("slow watchers in the metrics", || {
-        let metrics = testkit::http::get(&node.endpoint, "/metrics").body;
+        let metrics = holdfast_testkit::http::get(&node.endpoint, "/metrics").body;
         let name = "etcd_debugging_mvcc_slow_watcher_total ";
         let mut values = metrics.lines().filter_map(|line| line.strip_prefix(name));
         values.any(|value| value != "0")

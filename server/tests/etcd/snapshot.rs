@@ -6,28 +6,28 @@ use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{Client, Keys};
-use proto::etcd::etcdserverpb::request_op::Request;
-use proto::etcd::etcdserverpb::{
+use holdfast_client::{Client, Keys};
+use holdfast_proto::etcd::etcdserverpb::request_op::Request;
+use holdfast_proto::etcd::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, HashKvRequest, PutRequest, RangeRequest, RequestOp,
     SnapshotRequest, TxnRequest,
 };
-use proto::etcd::mvccpb::{Event, KeyValue};
+use holdfast_proto::etcd::mvccpb::{Event, KeyValue};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use sha2::{Digest, Sha256};
 
-use testkit::eventually_async;
-use testkit::real::{Etcd, check_version, peer_url, says};
-use testkit::{Node, http};
+use holdfast_testkit::eventually_async;
+use holdfast_testkit::real::{Etcd, check_version, peer_url, says};
+use holdfast_testkit::{Node, http};
 
 fn seeded() -> StdRng {
-    let seed = testkit::seed();
+    let seed = holdfast_testkit::seed();
     StdRng::seed_from_u64(seed)
 }
 
 fn holdfast(arguments: &[&str]) -> Output {
-    let mut command = Command::new(testkit::holdfast());
+    let mut command = Command::new(holdfast_testkit::holdfast());
     command.arg("snapshot").args(arguments).output().unwrap()
 }
 
@@ -215,7 +215,9 @@ async fn data_moves_from_etcd_to_holdfast_and_back() {
     let path = |name: &str| folder.path().join(name);
     let peer = peer_url();
     let etcd = Etcd::start_on(&path("etcd"), &peer, &["--unsafe-no-fsync"]);
-    let theirs = client::raw::connect(etcd.endpoint.clone()).await.unwrap();
+    let theirs = holdfast_client::raw::connect(etcd.endpoint.clone())
+        .await
+        .unwrap();
     fill(&theirs, &mut random, 150).await;
     let expected = answers(&theirs).await;
     save(&etcd.endpoint, &path("from-etcd.db"));
@@ -250,14 +252,18 @@ async fn data_moves_from_etcd_to_holdfast_and_back() {
     ]);
     for data in [&bare, &data] {
         let node = Node::start(data);
-        let ours = client::raw::connect(node.endpoint.clone()).await.unwrap();
+        let ours = holdfast_client::raw::connect(node.endpoint.clone())
+            .await
+            .unwrap();
         assert_eq!(answers(&ours).await, expected);
         assert!(node.terminate().success());
     }
 
     // The node takes writes and has them after a restart. A kill loses nothing that was restored.
     let node = Node::start(&data);
-    let ours = client::raw::connect(node.endpoint.clone()).await.unwrap();
+    let ours = holdfast_client::raw::connect(node.endpoint.clone())
+        .await
+        .unwrap();
     assert_eq!(
         ours.put("moved", "in").await.unwrap(),
         expected.revision + 1
@@ -265,7 +271,9 @@ async fn data_moves_from_etcd_to_holdfast_and_back() {
     fill(&ours, &mut random, 40).await;
     node.kill();
     let node = Node::start(&data);
-    let ours = client::raw::connect(node.endpoint.clone()).await.unwrap();
+    let ours = holdfast_client::raw::connect(node.endpoint.clone())
+        .await
+        .unwrap();
     let expected = answers(&ours).await;
 
     // Go back into a new etcd, which continues from there.
@@ -298,7 +306,9 @@ async fn data_moves_from_etcd_to_holdfast_and_back() {
         ],
     );
     let etcd = Etcd::start_on(&again, &peer, &["--unsafe-no-fsync"]);
-    let theirs = client::raw::connect(etcd.endpoint.clone()).await.unwrap();
+    let theirs = holdfast_client::raw::connect(etcd.endpoint.clone())
+        .await
+        .unwrap();
     assert_eq!(answers(&theirs).await, expected);
     assert_eq!(
         theirs.put("moved", "out").await.unwrap(),
@@ -312,7 +322,9 @@ async fn data_moves_from_etcd_to_holdfast_and_back() {
     says("etcdutl", &["snapshot", "status", text(&path("third.db"))]);
     drop(etcd);
     let etcd = Etcd::start_on(&again, &peer, &["--unsafe-no-fsync"]);
-    let theirs = client::raw::connect(etcd.endpoint.clone()).await.unwrap();
+    let theirs = holdfast_client::raw::connect(etcd.endpoint.clone())
+        .await
+        .unwrap();
     assert_eq!(answers(&theirs).await, expected);
 }
 
@@ -322,7 +334,9 @@ async fn a_snapshot_is_restored_on_another_node_also_with_a_raised_revision() {
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name);
     let node = Node::start(&path("first"));
-    let first = client::raw::connect(node.endpoint.clone()).await.unwrap();
+    let first = holdfast_client::raw::connect(node.endpoint.clone())
+        .await
+        .unwrap();
     fill(&first, &mut random, 100).await;
     let expected = answers(&first).await;
     let file = path("file.db");
@@ -331,7 +345,9 @@ async fn a_snapshot_is_restored_on_another_node_also_with_a_raised_revision() {
 
     succeeds(&["restore", text(&file), "--data-dir", text(&path("second"))]);
     let node = Node::start(&path("second"));
-    let second = client::raw::connect(node.endpoint.clone()).await.unwrap();
+    let second = holdfast_client::raw::connect(node.endpoint.clone())
+        .await
+        .unwrap();
     assert_eq!(answers(&second).await, expected);
     drop(node);
 
@@ -357,7 +373,9 @@ async fn a_snapshot_is_restored_on_another_node_also_with_a_raised_revision() {
         "other",
     ]);
     let node = Node::start_with(&raised, &["--wal-dir", text(&wal)]);
-    let third = client::raw::connect(node.endpoint.clone()).await.unwrap();
+    let third = holdfast_client::raw::connect(node.endpoint.clone())
+        .await
+        .unwrap();
     let found = answers_at_raised(&third).await;
     assert_eq!(
         found,
@@ -398,7 +416,9 @@ async fn answers_at_raised(client: &Client) -> (i64, Vec<KeyValue>) {
 async fn a_snapshot_stream_has_the_same_format_as_in_etcd() {
     let folder = tempfile::tempdir().unwrap();
     let node = Node::start(&folder.path().join("data"));
-    let client = client::raw::connect(node.endpoint.clone()).await.unwrap();
+    let client = holdfast_client::raw::connect(node.endpoint.clone())
+        .await
+        .unwrap();
     client.put("k", vec![b'v'; 200_000]).await.unwrap();
     let answer = client
         .maintenance()
@@ -428,7 +448,9 @@ async fn the_number_of_snapshots_is_limited_and_no_files_are_left_behind() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
     let node = Node::start(&data);
-    let client = client::raw::connect(node.endpoint.clone()).await.unwrap();
+    let client = holdfast_client::raw::connect(node.endpoint.clone())
+        .await
+        .unwrap();
     for number in 0..30 {
         client
             .put(format!("k{number}"), vec![number; 1 << 20])
@@ -476,7 +498,7 @@ async fn the_number_of_snapshots_is_limited_and_no_files_are_left_behind() {
 
 /// A snapshot that etcd 3.7.3 made, with roles, users and a lease.
 fn of_etcd() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../store/tests/files/etcd-3.7.3.snapshot")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../store/state/tests/files/etcd-3.7.3.snapshot")
 }
 
 #[test]
@@ -561,7 +583,9 @@ async fn a_killed_restore_leaves_no_usable_folder_and_can_be_repeated() {
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name);
     let node = Node::start(&path("first"));
-    let client = client::raw::connect(node.endpoint.clone()).await.unwrap();
+    let client = holdfast_client::raw::connect(node.endpoint.clone())
+        .await
+        .unwrap();
     for number in 0..40 {
         client
             .put(format!("k{number:02}"), vec![number; 500_000])
@@ -617,7 +641,9 @@ async fn a_killed_restore_leaves_no_usable_folder_and_can_be_repeated() {
         succeeds(&["restore", text(&file), "--data-dir", text(&data)]);
     }
     let node = Node::start(&data);
-    let client = client::raw::connect(node.endpoint.clone()).await.unwrap();
+    let client = holdfast_client::raw::connect(node.endpoint.clone())
+        .await
+        .unwrap();
     assert_eq!(answers(&client).await, expected);
 }
 
@@ -657,7 +683,9 @@ async fn a_backup_can_be_restored_a_second_time_machine_by_machine() {
     let folder = tempfile::tempdir().unwrap();
     let backup = folder.path().join("backup");
     let source = Node::start(&folder.path().join("source"));
-    let client = client::raw::connect(source.endpoint.clone()).await.unwrap();
+    let client = holdfast_client::raw::connect(source.endpoint.clone())
+        .await
+        .unwrap();
     client.put("key", "saved").await.unwrap();
     save(&source.endpoint, &backup);
     let urls = NAMES.map(|_| peer_url());
@@ -665,7 +693,9 @@ async fn a_backup_can_be_restored_a_second_time_machine_by_machine() {
     let mut nodes = Vec::from([0, 1, 2].map(|place| restore_member(&first, &urls, place, &backup)));
     for node in &mut nodes {
         node.wait_for_log("ready to serve client requests");
-        let client = client::raw::connect(node.endpoint.clone()).await.unwrap();
+        let client = holdfast_client::raw::connect(node.endpoint.clone())
+            .await
+            .unwrap();
         client.put("key", "later").await.unwrap();
     }
 
@@ -679,7 +709,9 @@ async fn a_backup_can_be_restored_a_second_time_machine_by_machine() {
     }
     for node in &mut nodes {
         node.wait_for_log("ready to serve client requests");
-        let client = client::raw::connect(node.endpoint.clone()).await.unwrap();
+        let client = holdfast_client::raw::connect(node.endpoint.clone())
+            .await
+            .unwrap();
         assert_eq!(&*client.get("key").await.unwrap().unwrap().value, b"saved");
         assert!(node.logged("quarantined").is_empty());
     }
@@ -690,7 +722,9 @@ async fn a_member_restored_from_another_snapshot_cannot_join_the_others() {
     let folder = tempfile::tempdir().unwrap();
     let (early, late) = (folder.path().join("early"), folder.path().join("late"));
     let node = Node::start(&folder.path().join("source"));
-    let source = client::raw::connect(node.endpoint.clone()).await.unwrap();
+    let source = holdfast_client::raw::connect(node.endpoint.clone())
+        .await
+        .unwrap();
     source.put("key", "value").await.unwrap();
     save(&node.endpoint, &early);
     source.put("key", "later").await.unwrap();
@@ -701,7 +735,9 @@ async fn a_member_restored_from_another_snapshot_cannot_join_the_others() {
     nodes[2].wait_for_log("is of cluster");
     for node in &mut nodes[..2] {
         node.wait_for_log("ready to serve client requests");
-        let client = client::raw::connect(node.endpoint.clone()).await.unwrap();
+        let client = holdfast_client::raw::connect(node.endpoint.clone())
+            .await
+            .unwrap();
         client.put("after", "value").await.unwrap();
         let found = client.get("key").await.unwrap().unwrap();
         assert_eq!(&*found.value, b"value");

@@ -7,17 +7,17 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use client::Client;
+use holdfast_client::Client;
+use holdfast_server::tls::{Identity, Protocol, Settings, Tls};
 use http::Request;
 use http_body_util::{BodyExt as _, Full};
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use server::tls::{Identity, Protocol, Settings, Tls};
 use tempfile::TempDir;
 use tokio::net::TcpStream;
 
-use testkit::certificates::Authority;
-use testkit::{Node, http as plain, real};
+use holdfast_testkit::certificates::Authority;
+use holdfast_testkit::{Node, http as plain, real};
 
 /// A node whose clients need a certificate.
 struct Secure {
@@ -43,7 +43,7 @@ impl Secure {
         authority.issue("alice", &[]);
         authority.issue("revoked", &[]);
         authority.revoke("crl", &["revoked"]);
-        let endpoint = format!("127.0.0.1:{}", testkit::free_port());
+        let endpoint = format!("127.0.0.1:{}", holdfast_testkit::free_port());
         let mut flags = server_flags(&authority);
         flags.extend([
             format!("--listen-client-urls=https://{endpoint}"),
@@ -79,14 +79,14 @@ impl Secure {
     }
 
     fn etcdctl(&self, arguments: &[&str]) -> String {
-        let mut command = Command::new(testkit::etcdctl());
+        let mut command = Command::new(holdfast_testkit::etcdctl());
         succeeds(command.args(self.flags()).args(arguments))
     }
 
     async fn client(&self) -> Client {
         let read = |name| std::fs::read(self.authority.file(name)).unwrap();
-        let options = client::Options {
-            tls: client::Tls {
+        let options = holdfast_client::Options {
+            tls: holdfast_client::Tls {
                 ca: read("ca.crt"),
                 certificate: read("alice.crt"),
                 key: read("alice.key"),
@@ -150,7 +150,7 @@ async fn ask(
 
 #[tokio::test]
 async fn every_way_in_works_with_a_client_certificate() {
-    let metrics = format!("127.0.0.1:{}", testkit::free_port());
+    let metrics = format!("127.0.0.1:{}", holdfast_testkit::free_port());
     let secure = Secure::start(&[format!("--listen-metrics-urls=https://{metrics}")]);
     assert_eq!(secure.etcdctl(&["put", "key", "value"]), "OK\n");
     assert_eq!(secure.etcdctl(&["get", "key"]), "key\nvalue\n");
@@ -213,7 +213,7 @@ async fn every_way_in_works_with_a_client_certificate() {
         .await
         .is_err()
     );
-    let refused = client::raw::connect(endpoint.clone()).await;
+    let refused = holdfast_client::raw::connect(endpoint.clone()).await;
     if let Ok(client) = refused {
         assert!(client.get("key").await.is_err());
     }
@@ -230,7 +230,7 @@ fn connector_without(authority: &Authority) -> Arc<Tls> {
 
 #[tokio::test]
 async fn every_port_refuses_a_revoked_certificate() {
-    let [http, metrics] = [(); 2].map(|()| format!("127.0.0.1:{}", testkit::free_port()));
+    let [http, metrics] = [(); 2].map(|()| format!("127.0.0.1:{}", holdfast_testkit::free_port()));
     let secure = Secure::start(&[
         format!("--listen-client-http-urls=https://{http}"),
         format!("--listen-metrics-urls=https://{metrics}"),
@@ -322,7 +322,7 @@ fn a_certificate_that_expires_within_30_days_is_logged() {
 
 /// Starts etcd or Holdfast with the same flags, and waits until it serves.
 fn launch(program: &Path, data_dir: &Path, endpoint: &str, flags: &[String]) -> Node {
-    let metrics = format!("127.0.0.1:{}", testkit::free_port());
+    let metrics = format!("127.0.0.1:{}", holdfast_testkit::free_port());
     let flags = [&[format!("--listen-metrics-urls=http://{metrics}")], flags].concat();
     let urls = [&*format!("https://{endpoint}"), &real::peer_url()];
     let mut node = Node::single(program, data_dir, urls, &flags);
@@ -389,8 +389,11 @@ async fn the_flags_let_in_the_same_clients_as_in_etcd() {
     {
         let flags = [server_flags(&authority), flags].concat();
         let holdfast = PathBuf::from(env!("CARGO_BIN_EXE_holdfast-tested"));
-        for (name, program) in [("etcd", testkit::tool("etcd")), ("holdfast", holdfast)] {
-            let endpoint = format!("127.0.0.1:{}", testkit::free_port());
+        for (name, program) in [
+            ("etcd", holdfast_testkit::tool("etcd")),
+            ("holdfast", holdfast),
+        ] {
+            let endpoint = format!("127.0.0.1:{}", holdfast_testkit::free_port());
             let data_dir = folder.path().join(format!("{name}-{number}"));
             let _started = launch(&program, &data_dir, &endpoint, &flags);
             let mut accepted = Vec::new();
@@ -409,7 +412,7 @@ fn one_address_takes_both_schemes_and_a_unix_socket_serves_etcdctl() {
     let folder = TempDir::new().unwrap();
     let authority = Authority::new(folder.path(), "ca");
     authority.issue("server", &["127.0.0.1"]);
-    let endpoint = format!("127.0.0.1:{}", testkit::free_port());
+    let endpoint = format!("127.0.0.1:{}", holdfast_testkit::free_port());
     let socket = format!("unix://{}", authority.file("socket"));
     let mut flags = server_flags(&authority);
     flags.extend([
@@ -427,7 +430,7 @@ fn one_address_takes_both_schemes_and_a_unix_socket_serves_etcdctl() {
         &["--endpoints", &socket],
     ];
     for way in ways {
-        let mut command = Command::new(testkit::etcdctl());
+        let mut command = Command::new(holdfast_testkit::etcdctl());
         assert_eq!(succeeds(command.args(way).args(["put", "a", "b"])), "OK\n");
     }
     // The list of host names is for requests without TLS only.

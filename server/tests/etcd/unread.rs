@@ -3,18 +3,18 @@
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use client::{Client, Keys};
+use holdfast_client::{Client, Keys};
+use holdfast_proto::etcd::etcdserverpb::request_op::Request as TxnOp;
+use holdfast_proto::etcd::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
+use holdfast_server::Running;
+use holdfast_server::config::Invocation;
+use holdfast_testkit::eventually_async;
 use http::{Request, Response};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message;
-use proto::etcd::etcdserverpb::request_op::Request as TxnOp;
-use proto::etcd::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
-use server::Running;
-use server::config::Invocation;
-use testkit::eventually_async;
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
 
@@ -48,10 +48,10 @@ impl World {
             panic!("these flags start a node");
         };
         config.unread_timeout = PATIENCE;
-        let started = spawn_blocking(move || server::start(*config)).await;
+        let started = spawn_blocking(move || holdfast_server::start(*config)).await;
         let running = started.unwrap().unwrap();
         let address = running.client_addr().to_string();
-        let client = client::raw::connect(address).await.unwrap();
+        let client = holdfast_client::raw::connect(address).await.unwrap();
         for numbers in (0..KEYS).collect::<Vec<_>>().chunks(100) {
             let put = |number: &usize| RequestOp {
                 request: Some(TxnOp::RequestPut(PutRequest {

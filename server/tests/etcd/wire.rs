@@ -10,6 +10,13 @@ use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use holdfast_proto::etcd::etcdserverpb::request_op::Request as TxnOp;
+use holdfast_proto::etcd::etcdserverpb::watch_request::RequestUnion;
+use holdfast_proto::etcd::etcdserverpb::{
+    DeleteRangeRequest, DowngradeRequest, PutRequest, PutResponse, RangeRequest, RequestOp,
+    TxnRequest, WatchCreateRequest, WatchRequest,
+};
+use holdfast_proto::health::HealthCheckRequest;
 use http::{Request, Response, StatusCode};
 use http_body::Frame;
 use http_body_util::BodyExt;
@@ -17,17 +24,10 @@ use hyper::body::Incoming;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message;
-use proto::etcd::etcdserverpb::request_op::Request as TxnOp;
-use proto::etcd::etcdserverpb::watch_request::RequestUnion;
-use proto::etcd::etcdserverpb::{
-    DeleteRangeRequest, DowngradeRequest, PutRequest, PutResponse, RangeRequest, RequestOp,
-    TxnRequest, WatchCreateRequest, WatchRequest,
-};
-use proto::health::HealthCheckRequest;
 use tokio::task::JoinHandle;
 
-use testkit::eventually_async;
-use testkit::{Node, Signal, fault::traced};
+use holdfast_testkit::eventually_async;
+use holdfast_testkit::{Node, Signal, fault::traced};
 
 /// A request body that a test writes to.
 #[derive(Clone, Default)]
@@ -522,7 +522,7 @@ async fn requests_add_no_labels_to_the_metrics() {
     let (_folder, node) = start();
     let mut connection = Connection::new(&node).await;
     let count = || {
-        let metrics = testkit::http::get(&node.endpoint, "/metrics").body;
+        let metrics = holdfast_testkit::http::get(&node.endpoint, "/metrics").body;
         assert!(!metrics.contains("forged"), "{metrics}");
         metrics.lines().count()
     };
@@ -533,7 +533,7 @@ async fn requests_add_no_labels_to_the_metrics() {
         let body = Body::whole(framed(&put("a")));
         let call = connection.call(&format!("/{forged}/Call"), &headers, body);
         assert_eq!(answer(call.await.unwrap()).await.1, "12");
-        let page = testkit::http::get(&node.endpoint, &format!("/{forged}"));
+        let page = holdfast_testkit::http::get(&node.endpoint, &format!("/{forged}"));
         assert_eq!(page.status, 404);
     }
     assert!(count() < before + 100);

@@ -5,12 +5,12 @@ use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use client::Client;
+use holdfast_client::Client;
 use serde_json::Value;
 
-use testkit::check;
-use testkit::eventually_async;
-use testkit::{Node, fault::traced};
+use holdfast_testkit::check;
+use holdfast_testkit::eventually_async;
+use holdfast_testkit::{Node, fault::traced};
 
 /// Starts a node that must end by itself; the error of its last line, after checks that hold for every refusal.
 fn refusal(data: &Path) -> String {
@@ -84,7 +84,9 @@ fn flip(file: &Path, offset: u64) {
 }
 
 async fn connect(node: &Node) -> Client {
-    client::raw::connect(node.endpoint.clone()).await.unwrap()
+    holdfast_client::raw::connect(node.endpoint.clone())
+        .await
+        .unwrap()
 }
 
 /// Puts `key0` to `key9`, each with its own name as value.
@@ -349,11 +351,14 @@ async fn the_error_names_a_damaged_database_and_no_answer_is_wrong() {
         if node.serves() {
             // Files that a start does not read are read by the first request that needs them.
             let client = connect(&node).await;
-            let past = client::ListOptions {
+            let past = holdfast_client::ListOptions {
                 revision: 5,
                 ..Default::default()
             };
-            match client.list_with(client::Keys::prefix("key"), past).await {
+            match client
+                .list_with(holdfast_client::Keys::prefix("key"), past)
+                .await
+            {
                 Ok(list) => {
                     let values = list.kvs.iter().map(|kv| (&kv.key[..], &kv.value[..]));
                     assert!(values.clone().count() == 4 && values.clone().all(|(k, v)| k == v));

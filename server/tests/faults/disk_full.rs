@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use client::Client;
-use proto::etcd::etcdserverpb::{
+use holdfast_client::Client;
+use holdfast_proto::etcd::etcdserverpb::{
     AlarmRequest, CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp,
     StatusRequest, TxnRequest, request_op::Request,
 };
@@ -11,22 +11,22 @@ use rustix::process::Signal;
 use tokio::task::JoinHandle;
 use tonic::{Code, Status};
 
-use testkit::Node;
-use testkit::disk::Disk;
-use testkit::eventually;
-use testkit::eventually_async;
+use holdfast_testkit::Node;
+use holdfast_testkit::disk::Disk;
+use holdfast_testkit::eventually;
+use holdfast_testkit::eventually_async;
 
 const MIB: u64 = 1 << 20;
 /// The smallest budget: 16 MiB of memtables. All writes are accepted while 2 segments and twice that fit: 160 MiB.
 const FLAGS: [&str; 2] = ["--memory-budget", "64MiB"];
 
 async fn connect(node: &Node) -> Client {
-    let client = client::raw::connect(node.endpoint.clone()).await;
+    let client = holdfast_client::raw::connect(node.endpoint.clone()).await;
     client.expect("the node serves")
 }
 
 fn put(key: &str, bytes: usize) -> PutRequest {
-    let value = testkit::noise(bytes);
+    let value = holdfast_testkit::noise(bytes);
     PutRequest {
         key: key.to_owned().into(),
         value: value.into(),

@@ -7,8 +7,8 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use testkit::Node;
-use testkit::http::post;
+use holdfast_testkit::Node;
+use holdfast_testkit::http::post;
 
 fn dump(data: &Path, flags: &[&str]) -> (bool, String, String) {
     let output = Command::new(env!("CARGO_BIN_EXE_holdfast-tested"))
@@ -62,7 +62,7 @@ fn the_dump_prints_the_state_of_a_stopped_node_after_a_summary() {
     let (succeeded, output, error) = dump(&data, &[]);
     assert!(succeeded, "{error}");
     let first = output.lines().next().unwrap();
-    let level = format!("level {}", store::FEATURE_LEVEL);
+    let level = format!("level {}", holdfast_state::FEATURE_LEVEL);
     for word in ["summary", "revision 6", "compact_revision 3", &level] {
         assert!(first.contains(word), "no {word:?} in {first}");
     }

@@ -5,17 +5,17 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 
-use client::{Client, Keys};
-use store::engine::StateEngine;
-use store::engine::place::Place;
-use store::engine::rocks::{RocksEngine, RocksOptions};
-use store::snapshot::{Arrived, CHUNK, Received};
-use store::{Machine, Options};
+use holdfast_client::{Client, Keys};
+use holdfast_state::engine::StateEngine;
+use holdfast_state::engine::place::Place;
+use holdfast_state::engine::rocks::{RocksEngine, RocksOptions};
+use holdfast_state::snapshot::{Arrived, CHUNK, Received};
+use holdfast_state::{Machine, Options};
 
-use testkit::{Node, Signal};
+use holdfast_testkit::{Node, Signal};
 
 async fn connect(node: &Node) -> Client {
-    client::raw::connect(format!("http://{}", node.endpoint))
+    holdfast_client::raw::connect(format!("http://{}", node.endpoint))
         .await
         .unwrap()
 }
@@ -29,7 +29,7 @@ fn send(from: &Path, to: &Place) -> Received {
     let source = engine(&from.join("member/db"));
     let checkpoint = source.checkpoint().unwrap();
     let manifest = checkpoint.manifest().clone();
-    let mut receiver = store::snapshot::Receiver::begin(&to.fresh(), manifest, 0).unwrap();
+    let mut receiver = holdfast_state::snapshot::Receiver::begin(&to.fresh(), manifest, 0).unwrap();
     let mut buffer = vec![0; CHUNK];
     for (number, file) in checkpoint.manifest().files.iter().enumerate() {
         let mut offset = 0;

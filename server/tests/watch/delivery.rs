@@ -6,13 +6,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_proto::etcd::etcdserverpb::WatchCreateRequest;
+use holdfast_proto::etcd::etcdserverpb::watch_request::RequestUnion;
+use holdfast_server::exec::{Exec, SystemClock, Threads};
+use holdfast_server::shard::Shards;
+use holdfast_server::watch::{Hub, Identity, Options};
+use holdfast_state::ChangeSet;
 use http_body_util::BodyExt;
-use proto::etcd::etcdserverpb::WatchCreateRequest;
-use proto::etcd::etcdserverpb::watch_request::RequestUnion;
-use server::exec::{Exec, SystemClock, Threads};
-use server::shard::Shards;
-use server::watch::{Hub, Identity, Options};
-use store::ChangeSet;
 
 use super::world::{Answer, Inbound, World, answer};
 

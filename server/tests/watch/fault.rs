@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use holdfast_proto::etcd::etcdserverpb::WatchCreateRequest;
+use holdfast_server::watch::Options;
+use holdfast_state::engine::memory::MemoryEngine;
+use holdfast_state::engine::{Batch, Family, StateEngine, Visitor};
+use holdfast_state::{ChangeSet, StoreError};
 use parking_lot::Mutex;
-use proto::etcd::etcdserverpb::WatchCreateRequest;
-use server::watch::Options;
-use store::engine::memory::MemoryEngine;
-use store::engine::{Batch, Family, StateEngine, Visitor};
-use store::{ChangeSet, StoreError};
 
 use super::world::{Client, World};
 

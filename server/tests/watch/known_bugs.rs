@@ -1,8 +1,8 @@
 //! The watch bugs that etcd's robustness suite can reproduce, each as a test of the correct behaviour. See the table in
 //! `docs/jepsen.md`.
 
-use proto::etcd::etcdserverpb::{WatchCreateRequest, WatchResponse};
-use server::watch::Options;
+use holdfast_proto::etcd::etcdserverpb::{WatchCreateRequest, WatchResponse};
+use holdfast_server::watch::Options;
 
 use super::world::{Client, Edit, World};
 

@@ -7,12 +7,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use proto::etcd::etcdserverpb::{WatchCreateRequest, WatchResponse};
+use holdfast_proto::etcd::etcdserverpb::{WatchCreateRequest, WatchResponse};
+use holdfast_server::exec::Work;
+use holdfast_server::watch::{KeyRange, Options};
+use holdfast_state::engine::memory::MemoryEngine;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use server::exec::Work;
-use server::watch::{KeyRange, Options};
-use store::engine::memory::MemoryEngine;
 
 use super::world::{Client, Seen, World, seen};
 
@@ -261,7 +261,7 @@ fn run(seed: u64, tally: &mut Tally) {
         inbox_bytes: random.random_range(3_000..50_000),
         ..Options::default()
     };
-    let mut memory = store::Options::default();
+    let mut memory = holdfast_state::Options::default();
     if random.random_bool(0.3) {
         // Then previous values are read from the store.
         memory.value_budget_bytes = 0;
@@ -360,7 +360,7 @@ fn run(seed: u64, tally: &mut Tally) {
 #[test]
 fn every_watcher_gets_exactly_its_events_in_order_whatever_the_interleaving() {
     let mut tally = Tally::default();
-    let first = testkit::seed();
+    let first = holdfast_testkit::seed();
     for seed in first..first + 80 {
         let outcome = catch_unwind(AssertUnwindSafe(|| run(seed, &mut tally)));
         if let Err(panic) = outcome {

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::etcd::etcdserverpb::{WatchCreateRequest, WatchResponse};
-use server::exec::Work;
-use server::watch::Options;
-use store::engine::memory::MemoryEngine;
+use holdfast_proto::etcd::etcdserverpb::{WatchCreateRequest, WatchResponse};
+use holdfast_server::exec::Work;
+use holdfast_server::watch::Options;
+use holdfast_state::engine::memory::MemoryEngine;
 
 use super::world::{Client, World};
 
@@ -276,7 +276,7 @@ fn only_watchers_that_ask_for_previous_versions_get_them() {
 
 #[test]
 fn reading_previous_versions_does_not_delay_other_watchers() {
-    let none = store::Options {
+    let none = holdfast_state::Options {
         value_budget_bytes: 0,
     };
     let engine = Arc::new(MemoryEngine::new());

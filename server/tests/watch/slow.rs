@@ -3,9 +3,9 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use proto::etcd::etcdserverpb::{WatchCreateRequest, WatchResponse};
-use server::exec::Work;
-use server::watch::Options;
+use holdfast_proto::etcd::etcdserverpb::{WatchCreateRequest, WatchResponse};
+use holdfast_server::exec::Work;
+use holdfast_server::watch::Options;
 
 use super::world::{Client, World};
 

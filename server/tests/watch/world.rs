@@ -8,25 +8,27 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use http_body::{Body, Frame};
-use parking_lot::Mutex;
-use prost::Message;
-use proto::command::{Batch, Command, command::Op};
-use proto::etcd::etcdserverpb::request_op::Request as TxnOp;
-use proto::etcd::etcdserverpb::watch_request::RequestUnion;
-use proto::etcd::etcdserverpb::{
+use holdfast_proto::command::{Batch, Command, command::Op};
+use holdfast_proto::etcd::etcdserverpb::request_op::Request as TxnOp;
+use holdfast_proto::etcd::etcdserverpb::watch_request::RequestUnion;
+use holdfast_proto::etcd::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest, WatchCancelRequest,
     WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
 };
-use server::etcd::Rpc;
-use server::etcd::codec::Streamed;
-use server::etcd::watch::Call;
-use server::exec::{Clock, Work};
-use server::login::Caller;
-use server::metrics::Metrics;
-use server::watch::{CatchUpWorker, Hub, HubWorker, Identity, Options};
-use store::engine::memory::MemoryEngine;
-use store::{BATCH_FORMAT, ChangeSet, Entry, FEATURE_LEVEL, LogId, Machine, Payload, StateEngine};
+use holdfast_server::etcd::Rpc;
+use holdfast_server::etcd::codec::Streamed;
+use holdfast_server::etcd::watch::Call;
+use holdfast_server::exec::{Clock, Work};
+use holdfast_server::login::Caller;
+use holdfast_server::metrics::Metrics;
+use holdfast_server::watch::{CatchUpWorker, Hub, HubWorker, Identity, Options};
+use holdfast_state::engine::memory::MemoryEngine;
+use holdfast_state::{
+    BATCH_FORMAT, ChangeSet, Entry, FEATURE_LEVEL, LogId, Machine, Payload, StateEngine,
+};
+use http_body::{Body, Frame};
+use parking_lot::Mutex;
+use prost::Message;
 
 /// A clock that a test sets.
 #[derive(Default)]
@@ -84,12 +86,12 @@ impl World {
     }
 
     pub(crate) fn on(engine: Arc<dyn StateEngine>, options: Options) -> Self {
-        Self::with_memory(engine, store::Options::default(), options)
+        Self::with_memory(engine, holdfast_state::Options::default(), options)
     }
 
     pub(crate) fn with_memory(
         engine: Arc<dyn StateEngine>,
-        memory: store::Options,
+        memory: holdfast_state::Options,
         options: Options,
     ) -> Self {
         let machine = Machine::open(engine, memory).unwrap();
@@ -394,7 +396,7 @@ impl Client {
 }
 
 /// The change that an event tells of.
-pub(crate) fn seen(event: &proto::etcd::mvccpb::Event) -> Seen {
+pub(crate) fn seen(event: &holdfast_proto::etcd::mvccpb::Event) -> Seen {
     let kv = event.kv.clone().unwrap();
     Seen {
         revision: kv.mod_revision,

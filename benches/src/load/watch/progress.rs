@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
-use proto::etcd::etcdserverpb::watch_request::RequestUnion;
-use proto::etcd::etcdserverpb::{WatchProgressRequest, WatchRequest};
+use holdfast_proto::etcd::etcdserverpb::watch_request::RequestUnion;
+use holdfast_proto::etcd::etcdserverpb::{WatchProgressRequest, WatchRequest};
 
 use crate::latency::Histogram;
 use crate::load::drive::{self, Place, Schedule, Signals};

@@ -1,9 +1,9 @@
 //! Sets up etcd's authentication for `compare --auth`.
 
 use anyhow::{Context, Result};
-use proto::etcd::authpb::Permission;
-use proto::etcd::authpb::permission::Type;
-use proto::etcd::etcdserverpb::{
+use holdfast_proto::etcd::authpb::Permission;
+use holdfast_proto::etcd::authpb::permission::Type;
+use holdfast_proto::etcd::etcdserverpb::{
     AuthEnableRequest, AuthRoleAddRequest, AuthRoleGrantPermissionRequest, AuthUserAddRequest,
     AuthUserGrantRoleRequest, AuthenticateRequest, AuthenticateResponse,
 };

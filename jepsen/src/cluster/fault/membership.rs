@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
-use client::Client;
-use proto::etcd::etcdserverpb::cluster_client::ClusterClient;
-use proto::etcd::etcdserverpb::{
+use holdfast_client::Client;
+use holdfast_proto::etcd::etcdserverpb::cluster_client::ClusterClient;
+use holdfast_proto::etcd::etcdserverpb::{
     Member, MemberAddRequest, MemberListRequest, MemberRemoveRequest, MoveLeaderRequest,
 };
 use std::sync::atomic::Ordering;

@@ -1,8 +1,8 @@
 //! What a watcher asks for, and how that is chosen at random.
 
 use bytes::Bytes;
-use proto::etcd::etcdserverpb::WatchCreateRequest;
-use proto::etcd::etcdserverpb::watch_create_request::FilterType;
+use holdfast_proto::etcd::etcdserverpb::WatchCreateRequest;
+use holdfast_proto::etcd::etcdserverpb::watch_create_request::FilterType;
 use rand::RngExt;
 use serde::{Deserialize, Serialize};
 

@@ -23,17 +23,17 @@ use std::time::Duration;
 
 use futures_util::future::{AbortHandle, Abortable, Either, select};
 use futures_util::{StreamExt, stream};
-use openraft_rt::{AsyncRuntime, Instant, Watch, WatchReceiver, WatchSender};
-use parking_lot::Mutex;
-use proto::peer::{
+use holdfast_proto::peer::{
     AppendReply, AppendRequest, ForwardReply, ForwardRequest, HashReply, HashRequest, HelloReply,
     HelloRequest, LeasesReply, LeasesRequest, ReadIndexReply, ReadIndexRequest, SnapshotReply,
     SnapshotRequest, TransferLeaderReply, TransferLeaderRequest, VoteReply, VoteRequest,
 };
+use holdfast_server::node::BoxFuture;
+use holdfast_server::peer::greeting::Greeter;
+use holdfast_server::peer::{Answers, Inbound, LinkError, Peer, Requests, Transport};
+use openraft_rt::{AsyncRuntime, Instant, Watch, WatchReceiver, WatchSender};
+use parking_lot::Mutex;
 use rand::RngExt;
-use server::node::BoxFuture;
-use server::peer::greeting::Greeter;
-use server::peer::{Answers, Inbound, LinkError, Peer, Requests, Transport};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 pub use self::promises::{Acknowledged, Promise};

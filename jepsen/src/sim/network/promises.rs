@@ -5,16 +5,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::{FutureExt, StreamExt};
-use parking_lot::Mutex;
-use proto::peer::append_reply::Result as Appended;
-use proto::peer::{
+use holdfast_proto::peer::append_reply::Result as Appended;
+use holdfast_proto::peer::{
     AppendReply, AppendRequest, ForwardReply, ForwardRequest, HashReply, HashRequest, HelloReply,
     HelloRequest, LeasesReply, LeasesRequest, ReadIndexReply, ReadIndexRequest, SnapshotReply,
     SnapshotRequest, TransferLeaderReply, TransferLeaderRequest, VoteReply, VoteRequest,
     snapshot_reply,
 };
-use server::node::BoxFuture;
-use server::peer::{Answers, LinkError, Peer, Requests};
+use holdfast_server::node::BoxFuture;
+use holdfast_server::peer::{Answers, LinkError, Peer, Requests};
+use parking_lot::Mutex;
 
 /// What a member may not forget.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::io::Read as _;
 use std::sync::{Arc, LazyLock};
 
-use machinery::cel::{Budget, Declared, Fault, Program, Refusal, Variable};
-use machinery::json::{Value, json};
+use holdfast_machinery::cel::{Budget, Declared, Fault, Program, Refusal, Variable};
+use holdfast_machinery::json::{Value, json};
 
 static SUBJECT: LazyLock<Value> =
     LazyLock::new(|| serde_saphyr::from_str(include_str!("subject.yaml")).unwrap());
@@ -146,14 +146,14 @@ fn damaged_expressions_never_panic() {
         .iter()
         .filter_map(|one| Some(one["text"].as_str()?.chars().collect()))
         .collect();
-    let mut state = testkit::seed();
+    let mut state = holdfast_testkit::seed();
     let mut below = |end: usize| {
         state = state
             .wrapping_mul(6_364_136_223_846_793_005)
             .wrapping_add(1);
         (state >> 33) as usize % end.max(1)
     };
-    for _ in 0..testkit::from_env("RUNS").unwrap_or(50_000) {
+    for _ in 0..holdfast_testkit::from_env("RUNS").unwrap_or(50_000) {
         let (mut text, other) = (
             texts[below(texts.len())].clone(),
             &texts[below(texts.len())],

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-use proto::etcd::etcdserverpb::StatusResponse;
+use holdfast_proto::etcd::etcdserverpb::StatusResponse;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::folder::Folder;

@@ -2,12 +2,12 @@
 
 use std::io::Write;
 
+use holdfast_state::dump::{self, Item, Summary, Wanted};
+use holdfast_state::engine::Family;
+use holdfast_state::engine::rocks::RocksEngine;
+use holdfast_state::layout::{self, Op};
+use holdfast_state::record::Fields;
 use serde_json::{Value, json};
-use store::dump::{self, Item, Summary, Wanted};
-use store::engine::Family;
-use store::engine::rocks::RocksEngine;
-use store::layout::{self, Op};
-use store::record::Fields;
 
 use super::{DumpError, add_bytes, member};
 use crate::config::DumpStateOptions;
@@ -80,7 +80,7 @@ impl<'a, W: Write> Printer<'a, W> {
     fn summary_fields(&self, summary: &Summary) -> Value {
         let mut fields = json!({ "level": summary.level });
         if let Some(state) = &summary.state {
-            let id = |id: store::LogId| json!({ "term": id.term, "index": id.index });
+            let id = |id: holdfast_state::LogId| json!({ "term": id.term, "index": id.index });
             let membership = &state.membership.membership;
             let hex = |member: &u64| format!("{member:x}");
             fields["applied"] = id(state.applied);
@@ -96,7 +96,7 @@ impl<'a, W: Write> Printer<'a, W> {
         }
         let alarms = summary.alarms.list(0);
         if !alarms.is_empty() {
-            let alarm = |alarm: &proto::etcd::etcdserverpb::AlarmMember| json!({ "alarm": alarm.alarm().as_str_name(), "member": format!("{:x}", alarm.member_id) });
+            let alarm = |alarm: &holdfast_proto::etcd::etcdserverpb::AlarmMember| json!({ "alarm": alarm.alarm().as_str_name(), "member": format!("{:x}", alarm.member_id) });
             fields["alarms"] = alarms.iter().map(alarm).collect();
         }
         let members = &summary.members;

@@ -23,7 +23,7 @@ fn print(options: &DumpStateOptions) -> Result<(), String> {
     use super::DumpError;
     use super::items::Printer;
     use crate::logging;
-    use store::engine::rocks::RocksEngine;
+    use holdfast_state::engine::rocks::RocksEngine;
 
     data_dir::existing_wal(&options.data_dir, None).map_err(|error| error.to_string())?;
     if let Some(holder) = data_dir::holder(&options.data_dir) {

@@ -3,8 +3,8 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use proto::etcd::etcdserverpb::Member;
-use store::LogId;
+use holdfast_proto::etcd::etcdserverpb::Member;
+use holdfast_state::LogId;
 
 use super::survey::{Survey, Work};
 use crate::data_dir::Recovering;

@@ -6,13 +6,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_proto::command::member_change::{Change, Remove};
+use holdfast_proto::command::{Batch, Command, MemberChange, command::Op};
+use holdfast_state::fs::RealFs;
+use holdfast_state::log::{Log, LogOptions, Worker};
+use holdfast_state::{BATCH_FORMAT, Entry, LogId, Membership, Payload, Vote};
 use parking_lot::Mutex;
 use prost::Message as _;
-use proto::command::member_change::{Change, Remove};
-use proto::command::{Batch, Command, MemberChange, command::Op};
-use store::fs::RealFs;
-use store::log::{Log, LogOptions, Worker};
-use store::{BATCH_FORMAT, Entry, LogId, Membership, Payload, Vote};
 
 use super::Failure;
 use super::survey::{Survey, Work};
@@ -111,21 +111,22 @@ impl End {
     pub(super) fn new(folder: &Recovering, survey: &Survey, work: &Work, now: Duration) -> Self {
         let own = survey.identity.member_id;
         let term = survey.term + 1;
-        let remove = |(place, member): (usize, &proto::etcd::etcdserverpb::Member)| Command {
-            member: own,
-            boot: folder.boot(),
-            sequence: place as u64 + 1,
-            op: Some(Op::MemberChange(MemberChange {
-                change: Some(Change::Remove(Remove { id: member.id })),
-            })),
-            ..Command::default()
-        };
+        let remove =
+            |(place, member): (usize, &holdfast_proto::etcd::etcdserverpb::Member)| Command {
+                member: own,
+                boot: folder.boot(),
+                sequence: place as u64 + 1,
+                op: Some(Op::MemberChange(MemberChange {
+                    change: Some(Change::Remove(Remove { id: member.id })),
+                })),
+                ..Command::default()
+            };
         let mut payloads = Vec::new();
         if !work.removed.is_empty() {
             let batch = Batch {
                 format: BATCH_FORMAT,
                 // The cluster's level stays what it was, until the member has started.
-                feature_level: store::level::OLDEST,
+                feature_level: holdfast_state::level::OLDEST,
                 leader_time_ms: u64::try_from(now.as_millis()).unwrap_or(u64::MAX),
                 commands: work.removed.iter().enumerate().map(remove).collect(),
             };

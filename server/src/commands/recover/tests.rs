@@ -5,18 +5,18 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use prost::Message as _;
-use proto::command::member_change::{Bootstrap, Change, Remove};
-use proto::command::{Batch, Command, MemberChange, command::Op};
-use proto::etcd::etcdserverpb::{Member, PutRequest};
-use store::engine::StateEngine as _;
-use store::engine::memory::MemoryEngine;
-use store::engine::rocks::{RocksEngine, RocksOptions};
-use store::fs::RealFs;
-use store::log::{Log, LogOptions};
-use store::{
+use holdfast_proto::command::member_change::{Bootstrap, Change, Remove};
+use holdfast_proto::command::{Batch, Command, MemberChange, command::Op};
+use holdfast_proto::etcd::etcdserverpb::{Member, PutRequest};
+use holdfast_state::engine::StateEngine as _;
+use holdfast_state::engine::memory::MemoryEngine;
+use holdfast_state::engine::rocks::{RocksEngine, RocksOptions};
+use holdfast_state::fs::RealFs;
+use holdfast_state::log::{Log, LogOptions};
+use holdfast_state::{
     BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Machine, Membership, Options, Payload, Vote,
 };
+use prost::Message as _;
 
 use super::steps::{End, ORDER, Step, take};
 use super::survey::{Survey, Verdict, Work};

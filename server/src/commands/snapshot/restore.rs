@@ -8,12 +8,12 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use holdfast_state::bolt::read::Database;
+use holdfast_state::etcd::import::{self, Beginning, Imported, Summary};
+use holdfast_state::fs::RealFs;
+use holdfast_state::log::{Log, LogOptions};
+use holdfast_state::{LogId, Membership, StateEngine, StoredMembership, Vote};
 use parking_lot::Mutex;
-use store::bolt::read::Database;
-use store::etcd::import::{self, Beginning, Imported, Summary};
-use store::fs::RealFs;
-use store::log::{Log, LogOptions};
-use store::{LogId, Membership, StateEngine, StoredMembership, Vote};
 
 use super::{Failure, Progress, file, say};
 use crate::config::{ETCD_CLUSTER_VERSION, RestoreOptions};
@@ -175,7 +175,7 @@ fn begin_log(folder: &Restoring, identity: Identity, is_alone: bool) -> Result<(
 }
 
 fn engine(folder: &Restoring) -> Result<Box<dyn StateEngine>, Failure> {
-    use store::engine::rocks::{RocksEngine, RocksOptions};
+    use holdfast_state::engine::rocks::{RocksEngine, RocksOptions};
     let engine = RocksEngine::open(&folder.database(), &RocksOptions::default())?;
     Ok(Box::new(engine))
 }

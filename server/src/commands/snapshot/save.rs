@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
+use holdfast_proto::etcd::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 use http::{HeaderMap, Request};
 use http_body_util::{BodyExt as _, Full};
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message as _;
-use proto::etcd::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 
 use super::{Failure, Progress, file, say};
 use crate::channel::{self, Connector as _, Dialer};
@@ -167,7 +167,7 @@ fn refused(endpoint: &str, headers: &HeaderMap) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use testkit::fuzz::fuzz_unlimited;
+    use holdfast_testkit::fuzz::fuzz_unlimited;
 
     #[test]
     fn only_complete_messages_are_read_from_any_input() {

@@ -4,9 +4,9 @@ use std::fmt::Write as _;
 use std::io::{self, Write as _};
 use std::path::Path;
 
+use holdfast_state::bolt::read::Database;
+use holdfast_state::etcd::status::{Status, status};
 use serde_json::json;
-use store::bolt::read::Database;
-use store::etcd::status::{Status, status};
 
 use super::{Failure, Progress, file};
 use crate::config::StatusFormat;

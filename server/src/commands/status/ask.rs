@@ -5,10 +5,12 @@ use std::io;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use proto::etcd::etcdserverpb::cluster_client::ClusterClient;
-use proto::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
-use proto::etcd::etcdserverpb::{Member, MemberListRequest, StatusRequest, StatusResponse};
-use store::auth::Denial;
+use holdfast_proto::etcd::etcdserverpb::cluster_client::ClusterClient;
+use holdfast_proto::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
+use holdfast_proto::etcd::etcdserverpb::{
+    Member, MemberListRequest, StatusRequest, StatusResponse,
+};
+use holdfast_state::auth::Denial;
 use tonic::{Code, Response, Status};
 
 use crate::channel::{self, Channel, Connection, Dialer};

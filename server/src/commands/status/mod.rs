@@ -7,7 +7,7 @@ use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use futures_util::future::join_all;
-use proto::etcd::etcdserverpb::{Member, StatusResponse};
+use holdfast_proto::etcd::etcdserverpb::{Member, StatusResponse};
 
 use self::ask::{Endpoint, Silence};
 use self::report::{Report, Row};

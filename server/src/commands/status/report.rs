@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::etcd::etcdserverpb::{Member, StatusResponse};
+use holdfast_proto::etcd::etcdserverpb::{Member, StatusResponse};
 use serde_json::{Value, json};
 
 use super::ask::{Silence, bare};
@@ -281,7 +281,7 @@ pub(crate) fn size(bytes: i64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use proto::etcd::etcdserverpb::ResponseHeader;
+    use holdfast_proto::etcd::etcdserverpb::ResponseHeader;
 
     use super::*;
     use crate::config::Invocation;

@@ -62,7 +62,7 @@ impl Gateway {
 
     /// Reads the descriptions of all messages.
     fn new() -> Self {
-        let pool = DescriptorPool::decode(proto::DESCRIPTORS)
+        let pool = DescriptorPool::decode(holdfast_proto::DESCRIPTORS)
             .expect("the descriptors are those that the messages were made from");
         let route = |(path, rpc): (&'static str, Rpc)| {
             let (service, name) = rpc.names();

@@ -7,17 +7,17 @@ use std::task::Context;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use holdfast_proto::etcd::etcdserverpb as pb;
+use holdfast_proto::etcd::mvccpb;
 use prost_reflect::{DescriptorPool, DynamicMessage};
-use proto::etcd::etcdserverpb as pb;
-use proto::etcd::mvccpb;
 
 use super::*;
 use crate::etcd::codec;
-use testkit::fuzz::fuzz_unlimited;
+use holdfast_testkit::fuzz::fuzz_unlimited;
 
 fn pool() -> DescriptorPool {
     static POOL: LazyLock<DescriptorPool> =
-        LazyLock::new(|| DescriptorPool::decode(proto::DESCRIPTORS).unwrap());
+        LazyLock::new(|| DescriptorPool::decode(holdfast_proto::DESCRIPTORS).unwrap());
     POOL.clone()
 }
 

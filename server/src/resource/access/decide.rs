@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use machinery::access::nodes::{self, Verdict};
-use machinery::access::{ANONYMOUS, Action, MASTERS, User};
-use machinery::json::{Value, json};
-use machinery::selector::fields;
-use machinery::status::{Reason, Status};
+use holdfast_machinery::access::nodes::{self, Verdict};
+use holdfast_machinery::access::{ANONYMOUS, Action, MASTERS, User};
+use holdfast_machinery::json::{Value, json};
+use holdfast_machinery::selector::fields;
+use holdfast_machinery::status::{Reason, Status};
 
 use super::{Mode, Proof};
 use crate::resource::Api;

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use machinery::access::{ANONYMOUS, MASTERS, User, account_of};
-use machinery::status::{Reason, Status};
+use holdfast_machinery::access::{ANONYMOUS, MASTERS, User, account_of};
+use holdfast_machinery::status::{Reason, Status};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio::time::{sleep, timeout};

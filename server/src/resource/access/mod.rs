@@ -20,7 +20,7 @@ use std::fmt::Display;
 use std::path::Path;
 use std::sync::Arc;
 
-use machinery::access::User;
+use holdfast_machinery::access::User;
 
 pub(crate) use self::proof::Proof;
 pub use self::settings::{AuditSettings, Mode, Plugin, Proxy, Settings};

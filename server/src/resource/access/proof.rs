@@ -5,10 +5,10 @@
 
 use std::sync::Arc;
 
-use machinery::access::rbac::Source;
-use machinery::status::{Reason, Status};
+use holdfast_machinery::access::rbac::Source;
+use holdfast_machinery::status::{Reason, Status};
+use holdfast_state::View;
 use smallvec::SmallVec;
-use store::View;
 
 use super::Pass;
 use crate::resource::Api;

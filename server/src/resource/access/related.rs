@@ -1,11 +1,11 @@
 //! Whether an object belongs to a node, or is used by one of its pods.
 
-use machinery::access::Action;
-use machinery::access::nodes::{mounts_with, used_by};
-use machinery::access::rbac::Source;
-use machinery::json::Value;
-use machinery::status::Status;
-use store::View;
+use holdfast_machinery::access::Action;
+use holdfast_machinery::access::nodes::{mounts_with, used_by};
+use holdfast_machinery::access::rbac::Source;
+use holdfast_machinery::json::Value;
+use holdfast_machinery::status::Status;
+use holdfast_state::View;
 
 use super::Proof;
 use crate::resource::objects::glance::Selection;
@@ -142,19 +142,21 @@ impl Api {
         let kind = self.kind("", "v1", "pods");
         let fields = format!(
             "spec.nodeName={}",
-            machinery::selector::fields::escaped(node)
+            holdfast_machinery::selector::fields::escaped(node)
         );
         let wanted = Wanted {
             kind,
             namespace,
-            selection: &Selection::new(machinery::selector::Selector::read(kind, "", &fields)?),
+            selection: &Selection::new(holdfast_machinery::selector::Selector::read(
+                kind, "", &fields,
+            )?),
             from: &kind.key(namespace, ""),
             revision: view.revision,
             limit: 0,
         };
         let (mut records, _) = self.pick(view, &wanted).await?;
         records.retain(|record| String::from_utf8_lossy(record.value()).contains(word));
-        let read = |record: &store::Record| {
+        let read = |record: &holdfast_state::Record| {
             let pod = stored::parse(record.value(), record.mod_revision(), kind)?;
             Ok((String::from_utf8_lossy(record.key()).into_owned(), pod))
         };

@@ -1,10 +1,10 @@
 //! Reviews: a client asks "who is this?" or "may I do this?" by creating an object that is not stored.
 
+use holdfast_machinery::access::{Action, User};
+use holdfast_machinery::json::{Value, json};
+use holdfast_machinery::selector::fields::escaped;
+use holdfast_machinery::status::{About, Fault, FieldError, Status};
 use http::StatusCode;
-use machinery::access::{Action, User};
-use machinery::json::{Value, json};
-use machinery::selector::fields::escaped;
-use machinery::status::{About, Fault, FieldError, Status};
 use serde::Deserialize as _;
 
 use super::Mode;
@@ -118,7 +118,9 @@ impl Api {
         let (mut rules, mut errors, mut is_incomplete) = (Vec::new(), Vec::new(), false);
         for mode in &self.access.settings.modes {
             match mode {
-                Mode::AlwaysAllow => rules.extend(machinery::access::escalation::everything()),
+                Mode::AlwaysAllow => {
+                    rules.extend(holdfast_machinery::access::escalation::everything())
+                }
                 Mode::Rbac => {
                     let rights = self.rights.read();
                     let mut grants = rights.of(user, namespace);

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use machinery::access::claims;
+use holdfast_machinery::access::claims;
 
 /// Who decides about requests (`--authorization-mode`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

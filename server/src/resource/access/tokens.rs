@@ -1,14 +1,14 @@
 //! Gives tokens to service accounts (`serviceaccounts/token`), and tells others how to check them. No token is stored.
 
 use bytes::Bytes;
+use holdfast_machinery::access::User;
+use holdfast_machinery::access::restriction::other_uid;
+use holdfast_machinery::json::{Value, json};
+use holdfast_machinery::status::{About, Fault, FieldError, Status};
+use holdfast_state::View;
 use http::header::CACHE_CONTROL;
 use http::{HeaderValue, Response, StatusCode};
-use machinery::access::User;
-use machinery::access::restriction::other_uid;
-use machinery::json::{Value, json};
-use machinery::status::{About, Fault, FieldError, Status};
 use serde::Deserialize as _;
-use store::View;
 
 use crate::etcd::Body;
 use crate::resource::objects::Change;

@@ -2,11 +2,11 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use machinery::access::rbac::{self, Rule};
-use machinery::access::restriction::{Refusal, Write};
-use machinery::access::{Action, MASTERS, escalation};
-use machinery::json::Value;
-use machinery::status::{About, Reason, Status};
+use holdfast_machinery::access::rbac::{self, Rule};
+use holdfast_machinery::access::restriction::{Refusal, Write};
+use holdfast_machinery::access::{Action, MASTERS, escalation};
+use holdfast_machinery::json::Value;
+use holdfast_machinery::status::{About, Reason, Status};
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::pem::parse_x509_pem;
 use x509_parser::prelude::FromDer as _;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use holdfast_machinery::access::{Action, User};
+use holdfast_machinery::status::{Reason, Status};
 use http::Response;
-use machinery::access::{Action, User};
-use machinery::status::{Reason, Status};
 
 use super::{Sent, pages};
 use crate::etcd::Body;

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode};
 
-use machinery::json::{Value, json};
-use machinery::status::Status;
+use holdfast_machinery::json::{Value, json};
+use holdfast_machinery::status::Status;
 use tokio::sync::watch;
 
 use crate::etcd::Body;

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream;
+use holdfast_machinery::kind::Kind;
+use holdfast_machinery::status::{Reason, Status};
 use http::{HeaderValue, Response, StatusCode};
 use http_body_util::{BodyExt, LengthLimitError, Limited, StreamBody};
-use machinery::kind::Kind;
-use machinery::status::{Reason, Status};
 use tokio::runtime::Handle;
 
 pub use self::gate::Door;
@@ -167,7 +167,7 @@ impl Api {
         options::check(&request)?;
         if request.verb == "watch" {
             // Thousands of an administrator's watches may begin at once, which is more than may wait.
-            let seat = match request.pass.user.is_in(machinery::access::MASTERS) {
+            let seat = match request.pass.user.is_in(holdfast_machinery::access::MASTERS) {
                 true => None,
                 false => Some(self.seat(&request, visit).await?),
             };

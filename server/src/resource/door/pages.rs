@@ -3,9 +3,9 @@
 
 use std::net::IpAddr;
 
+use holdfast_machinery::status::{Reason, Status};
 use http::header::{HOST, ORIGIN};
 use http::{Method, Request};
-use machinery::status::{Reason, Status};
 
 /// Refuses a request that a foreign web page made a browser send. Other programs send none of these headers.
 ///

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_machinery::json::{Text, Value, json};
+use holdfast_proto::etcd::mvccpb::event::EventType;
+use holdfast_proto::etcd::mvccpb::{Event, KeyValue};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderValue, Response};
 use http_body_util::StreamBody;
-use machinery::json::{Text, Value, json};
-use proto::etcd::mvccpb::event::EventType;
-use proto::etcd::mvccpb::{Event, KeyValue};
 use serde::Deserialize;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};

@@ -1,10 +1,10 @@
 //! `/holdfast/counts`: the kinds, and the number of objects of each; `/holdfast/keys`: keys that are not objects.
 
 use bytes::Bytes;
-use machinery::json::{Value, json};
-use machinery::status::Status;
-use proto::etcd::etcdserverpb::RangeRequest;
-use store::View;
+use holdfast_machinery::json::{Value, json};
+use holdfast_machinery::status::Status;
+use holdfast_proto::etcd::etcdserverpb::RangeRequest;
+use holdfast_state::View;
 
 use super::Viewer;
 use super::keys::ALL;

@@ -2,10 +2,10 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use machinery::custom::in_place;
-use machinery::json::{Value, json};
-use machinery::status::{Reason, Status};
-use store::Version;
+use holdfast_machinery::custom::in_place;
+use holdfast_machinery::json::{Value, json};
+use holdfast_machinery::status::{Reason, Status};
+use holdfast_state::Version;
 
 use super::Viewer;
 use super::keys::{ALL, Owner};

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use machinery::json::{Value, json};
-use proto::etcd::etcdserverpb::{Member, StatusResponse};
+use holdfast_machinery::json::{Value, json};
+use holdfast_proto::etcd::etcdserverpb::{Member, StatusResponse};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 

@@ -11,12 +11,12 @@ mod keys;
 mod members;
 
 use bytes::Bytes;
+use holdfast_machinery::access::{MASTERS, User};
+use holdfast_machinery::json::Value;
+use holdfast_machinery::status::Status;
+use holdfast_state::View;
 use http::header::{ACCEPT, CONTENT_SECURITY_POLICY, HeaderName, VARY};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
-use machinery::access::{MASTERS, User};
-use machinery::json::Value;
-use machinery::status::Status;
-use store::View;
 
 pub(crate) use self::keys::Keys;
 use crate::channel::Dialer;

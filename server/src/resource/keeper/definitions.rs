@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use machinery::custom::definition::CLEANUP;
-use machinery::custom::in_place;
-use machinery::status::{Reason, Status};
+use holdfast_machinery::custom::definition::CLEANUP;
+use holdfast_machinery::custom::in_place;
+use holdfast_machinery::status::{Reason, Status};
 
 use super::garbage;
 use super::graph::{Graph, Head};
@@ -40,14 +40,17 @@ pub(super) async fn look_after(api: &Api, graph: &Graph, key: &str) -> Result<bo
 }
 
 /// Deletes all objects of a kind. Returns whether all are gone: some may wait for somebody to remove their finalizers.
-async fn is_empty_after(api: &Api, kind: &Arc<machinery::kind::Kind>) -> Result<bool, Status> {
+async fn is_empty_after(
+    api: &Api,
+    kind: &Arc<holdfast_machinery::kind::Kind>,
+) -> Result<bool, Status> {
     let deletion = Deletion {
         policy: Some("Background".to_owned()),
         ..Deletion::default()
     };
     let view = api.registry.reader().view();
     let mut names = Vec::new();
-    let note = |record: &store::Record| {
+    let note = |record: &holdfast_state::Record| {
         if let Some(head) = Head::read(record.value()) {
             names.push((head.metadata.namespace, head.metadata.name));
         }

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
-use machinery::json::Value;
+use holdfast_machinery::json::Value;
 use serde::Deserialize;
 
 use crate::resource::objects::stored;
@@ -361,7 +361,7 @@ fn forget(sets: &mut HashMap<String, BTreeSet<String>>, of: &str, key: &str) {
 
 #[cfg(test)]
 mod tests {
-    use machinery::json::json;
+    use holdfast_machinery::json::json;
 
     use super::*;
 

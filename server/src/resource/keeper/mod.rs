@@ -19,9 +19,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use machinery::status::Status;
-use proto::etcd::mvccpb::Event;
-use proto::etcd::mvccpb::event::EventType;
+use holdfast_machinery::status::Status;
+use holdfast_proto::etcd::mvccpb::Event;
+use holdfast_proto::etcd::mvccpb::event::EventType;
 use tokio::time::Instant;
 
 use self::graph::{Graph, Head, Task};
@@ -161,7 +161,7 @@ fn has_controller_manager(api: &Api) -> Result<bool, Status> {
     let spec = &lease.apart(leases)?.value["spec"];
     let renewed = spec["renewTime"]
         .as_str()
-        .and_then(machinery::table::seconds)
+        .and_then(holdfast_machinery::table::seconds)
         .unwrap_or(0);
     let is_held = spec["holderIdentity"]
         .as_str()

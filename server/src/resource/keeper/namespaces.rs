@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use machinery::json::{Value, json};
-use machinery::kind::Kind;
-use machinery::status::{Reason, Status};
+use holdfast_machinery::json::{Value, json};
+use holdfast_machinery::kind::Kind;
+use holdfast_machinery::status::{Reason, Status};
 
 use super::garbage;
 use super::graph::{Graph, Head};
@@ -227,7 +227,7 @@ async fn empty(api: &Api, graph: &Graph, head: &Head) -> Result<bool, Status> {
 
 #[cfg(test)]
 mod tests {
-    use machinery::kind::Kinds;
+    use holdfast_machinery::kind::Kinds;
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! Counts again what a quota uses.
 
-use machinery::status::Status;
+use holdfast_machinery::status::Status;
 
 use super::graph::Graph;
 use crate::resource::objects::Change;

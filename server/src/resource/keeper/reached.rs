@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use machinery::json::{Value, json};
-use machinery::kind::Kind;
-use machinery::status::{Reason, Status};
+use holdfast_machinery::json::{Value, json};
+use holdfast_machinery::kind::Kind;
+use holdfast_machinery::status::{Reason, Status};
 
 use super::garbage;
 use crate::resource::{Api, meta};

@@ -1,10 +1,10 @@
 //! The roles and bindings that every cluster has, and cluster roles that are made of others.
 
-use machinery::access::{rbac, roles};
-use machinery::defaults;
-use machinery::json::Value;
-use machinery::kind::Kinds;
-use machinery::status::Status;
+use holdfast_machinery::access::{rbac, roles};
+use holdfast_machinery::defaults;
+use holdfast_machinery::json::Value;
+use holdfast_machinery::kind::Kinds;
+use holdfast_machinery::status::Status;
 
 use super::garbage;
 use crate::resource::objects::Change;

@@ -5,11 +5,11 @@ use std::fmt::Write as _;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use holdfast_machinery::json::{Value, json};
+use holdfast_machinery::kind::Kinds;
+use holdfast_machinery::{discovery, openapi};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, EXPIRES, IF_NONE_MATCH, LOCATION, VARY};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
-use machinery::json::{Value, json};
-use machinery::kind::Kinds;
-use machinery::{discovery, openapi};
 
 use crate::config::HOLDFAST_VERSION;
 use crate::etcd::Body;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use machinery::status::{Reason, Status};
-use proto::etcd::mvccpb::event::EventType;
+use holdfast_machinery::status::{Reason, Status};
+use holdfast_proto::etcd::mvccpb::event::EventType;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 

@@ -12,10 +12,10 @@ mod rights;
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
-use machinery::custom;
-use machinery::json::Value;
-use machinery::kind::{Kind, Kinds};
-use machinery::status::Status;
+use holdfast_machinery::custom;
+use holdfast_machinery::json::Value;
+use holdfast_machinery::kind::{Kind, Kinds};
+use holdfast_machinery::status::Status;
 use tokio::sync::watch;
 
 pub(crate) use self::rights::LiveRights;

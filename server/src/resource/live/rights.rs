@@ -1,9 +1,9 @@
 //! The roles and bindings that this member knows. The index may be a moment behind the store, so each of its answers comes with
 //! a proof (`access/proof.rs`).
 
-use machinery::access::rbac::{self, Rights, Source};
-use machinery::kind::Kinds;
-use machinery::status::Status;
+use holdfast_machinery::access::rbac::{self, Rights, Source};
+use holdfast_machinery::kind::Kinds;
+use holdfast_machinery::status::Status;
 use parking_lot::{RwLock, RwLockReadGuard};
 
 use super::follower::{Follower, News};

@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use machinery::custom::Review;
-use machinery::json::Value;
-use machinery::kind::Kind;
-use machinery::status::{Reason, Status};
-use proto::etcd::mvccpb::event::EventType;
-use proto::etcd::mvccpb::{Event, KeyValue};
-use store::Record;
+use holdfast_machinery::custom::Review;
+use holdfast_machinery::json::Value;
+use holdfast_machinery::kind::Kind;
+use holdfast_machinery::status::{Reason, Status};
+use holdfast_proto::etcd::mvccpb::event::EventType;
+use holdfast_proto::etcd::mvccpb::{Event, KeyValue};
+use holdfast_state::Record;
 
 use crate::resource::objects::Registry;
 use crate::resource::objects::stored::{self, Object, Stored};

@@ -2,10 +2,10 @@
 
 use std::fmt;
 
-use machinery::json::{Map, Value};
-use machinery::kind::Kind;
-use machinery::selector::Selector;
-use machinery::status::Status;
+use holdfast_machinery::json::{Map, Value};
+use holdfast_machinery::kind::Kind;
+use holdfast_machinery::selector::Selector;
+use holdfast_machinery::status::Status;
 use serde::de::{
     Deserialize as _, DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, Visitor,
 };
@@ -139,8 +139,8 @@ impl<'a, 'de> Visitor<'de> for Name<'a> {
 
 #[cfg(test)]
 mod tests {
-    use machinery::json::json;
-    use machinery::kind::Kinds;
+    use holdfast_machinery::json::json;
+    use holdfast_machinery::kind::Kinds;
 
     use super::*;
 

@@ -10,15 +10,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use machinery::status::Status;
-use prost::Message as _;
-use proto::command::command::Op;
-use proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use proto::etcd::etcdserverpb::request_op::Request as Operation;
-use proto::etcd::etcdserverpb::{
+use holdfast_machinery::status::Status;
+use holdfast_proto::command::command::Op;
+use holdfast_proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use holdfast_proto::etcd::etcdserverpb::request_op::Request as Operation;
+use holdfast_proto::etcd::etcdserverpb::{
     Compare, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
-use store::{Answer, Reader, Record, View};
+use holdfast_state::{Answer, Reader, Record, View};
+use prost::Message as _;
 
 use crate::api_marker;
 use crate::node::{Call, CallError, Node};

@@ -9,18 +9,18 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use bytestring::ByteString;
-use machinery::custom::{Conversion, Custom};
-use machinery::decode::{Media, decode};
-use machinery::json::{Map, Value};
-use machinery::kind::Kind;
-use machinery::schema::Schemas;
-use machinery::status::{Reason, Status};
-use machinery::{convert, custom, defaults, owned};
+use holdfast_machinery::custom::{Conversion, Custom};
+use holdfast_machinery::decode::{Media, decode};
+use holdfast_machinery::json::{Map, Value};
+use holdfast_machinery::kind::Kind;
+use holdfast_machinery::schema::Schemas;
+use holdfast_machinery::status::{Reason, Status};
+use holdfast_machinery::{convert, custom, defaults, owned};
+use holdfast_state::Record;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize as _, Serialize};
 use serde_json::value::RawValue;
-use store::Record;
 
 use crate::resource::meta;
 
@@ -434,8 +434,8 @@ fn end_of_name(bytes: &[u8], from: usize) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
-    use machinery::json::json;
-    use machinery::kind::{GroupVersion, Kinds};
+    use holdfast_machinery::json::json;
+    use holdfast_machinery::kind::{GroupVersion, Kinds};
 
     use super::*;
 

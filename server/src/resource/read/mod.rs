@@ -9,11 +9,11 @@ pub(crate) use self::watch::{begin_line, end_line, previous};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
+use holdfast_machinery::json::{Value, json};
+use holdfast_machinery::kind::Kind;
+use holdfast_machinery::status::{About, Fault, FieldError, Reason, Status};
+use holdfast_proto::etcd::etcdserverpb::RangeRequest;
 use http::StatusCode;
-use machinery::json::{Value, json};
-use machinery::kind::Kind;
-use machinery::status::{About, Fault, FieldError, Reason, Status};
-use proto::etcd::etcdserverpb::RangeRequest;
 
 use self::pick::Wanted;
 use crate::resource::objects::end_of_prefix;

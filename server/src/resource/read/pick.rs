@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use machinery::kind::Kind;
-use machinery::status::Status;
-use proto::etcd::etcdserverpb::RangeRequest;
-use store::{Record, View};
+use holdfast_machinery::kind::Kind;
+use holdfast_machinery::status::Status;
+use holdfast_proto::etcd::etcdserverpb::RangeRequest;
+use holdfast_state::{Record, View};
 
 use crate::resource::objects::glance::Selection;
 use crate::resource::objects::{PAGE, after, end_of_prefix};

@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
+use holdfast_machinery::encode::protobuf::{self, END, Failed, Typed, Writer};
+use holdfast_machinery::kind::Kind;
+use holdfast_machinery::status::{Reason, Status};
+use holdfast_state::Record;
 use http::{HeaderValue, StatusCode};
-use machinery::encode::protobuf::{self, END, Failed, Typed, Writer};
-use machinery::kind::Kind;
-use machinery::status::{Reason, Status};
 use parking_lot::Mutex;
-use store::Record;
 
 use crate::resource::objects::stored;
 use crate::resource::reply::{List, PIECE, Reply};

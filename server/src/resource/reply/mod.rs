@@ -10,17 +10,17 @@ use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures_util::{StreamExt as _, stream};
+use holdfast_machinery::json::{Value, json};
+use holdfast_machinery::kind::Kind;
+use holdfast_machinery::status::Status;
+use holdfast_machinery::table::{self, Include, ListRows};
+use holdfast_state::Record;
 use http::header::{
     CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, HeaderName, RETRY_AFTER, VARY, WARNING,
 };
 use http::{HeaderValue, Response, StatusCode};
 use http_body::Frame;
 use http_body_util::{Full, StreamBody};
-use machinery::json::{Value, json};
-use machinery::kind::Kind;
-use machinery::status::Status;
-use machinery::table::{self, Include, ListRows};
-use store::Record;
 
 use crate::etcd::Body;
 use crate::etcd::codec::BrokenOff;

@@ -4,10 +4,10 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Instant;
 
+use holdfast_machinery::access::Action;
+use holdfast_machinery::selector::fields;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, Uri};
-use machinery::access::Action;
-use machinery::selector::fields;
 use percent_encoding::percent_decode_str;
 
 use super::path::{Path, Query, Target};

@@ -8,16 +8,16 @@ pub(crate) mod path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use holdfast_machinery::access::{MASTERS, User};
+use holdfast_machinery::custom;
+use holdfast_machinery::decode::{Decoded, Media, decode};
+use holdfast_machinery::json::Value;
+use holdfast_machinery::kind::Kind;
+use holdfast_machinery::schema::{Definition, Schemas};
+use holdfast_machinery::selector::Selector;
+use holdfast_machinery::status::{About, Fault, FieldError, Reason, Status};
 use http::HeaderMap;
 use http::header::USER_AGENT;
-use machinery::access::{MASTERS, User};
-use machinery::custom;
-use machinery::decode::{Decoded, Media, decode};
-use machinery::json::Value;
-use machinery::kind::Kind;
-use machinery::schema::{Definition, Schemas};
-use machinery::selector::Selector;
-use machinery::status::{About, Fault, FieldError, Reason, Status};
 
 pub(crate) use self::asked::Asked;
 

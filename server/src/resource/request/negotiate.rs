@@ -1,12 +1,12 @@
 //! What a client wants to get, and what it sends: `Accept` and `Content-Type`.
 
+use holdfast_machinery::decode::Media;
+use holdfast_machinery::kind::Kind;
+use holdfast_machinery::patch::PatchType;
+use holdfast_machinery::status::{Reason, Status};
+use holdfast_machinery::table::Include;
 use http::HeaderMap;
 use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_TYPE};
-use machinery::decode::Media;
-use machinery::kind::Kind;
-use machinery::patch::PatchType;
-use machinery::status::{Reason, Status};
-use machinery::table::Include;
 
 use super::path::{Query, Target};
 use crate::resource::reply::Wish;
@@ -222,7 +222,7 @@ pub(crate) fn patch_type(headers: &HeaderMap, kind: &Kind) -> Result<Option<Patc
 
 #[cfg(test)]
 mod tests {
-    use machinery::kind::Kinds;
+    use holdfast_machinery::kind::Kinds;
 
     use super::*;
 

@@ -1,9 +1,9 @@
 //! Disruption budgets. The transaction that evicts a pod also counts it in the pod's budget. So drains that run at the
 //! same time never take more pods together than the budget allows.
 
-use machinery::json::{Map, Value, json};
-use machinery::selector::labels::Labels;
-use machinery::status::{About, Reason, Status};
+use holdfast_machinery::json::{Map, Value, json};
+use holdfast_machinery::selector::labels::Labels;
+use holdfast_machinery::status::{About, Reason, Status};
 
 use super::objects;
 use crate::resource::objects::Change;

@@ -1,7 +1,7 @@
 //! Requests for certificates: each holds who really asked, and each part of its status has one way to be written.
 
-use machinery::access::User;
-use machinery::json::{Value, json};
+use holdfast_machinery::access::User;
+use holdfast_machinery::json::{Value, json};
 
 use crate::resource::meta;
 

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use machinery::custom::{Custom, definition};
-use machinery::json::Value;
-use machinery::kind::{Kind, Kinds};
-use machinery::status::{Reason, Status};
-use proto::etcd::etcdserverpb::RangeRequest;
+use holdfast_machinery::custom::{Custom, definition};
+use holdfast_machinery::json::Value;
+use holdfast_machinery::kind::{Kind, Kinds};
+use holdfast_machinery::status::{Reason, Status};
+use holdfast_proto::etcd::etcdserverpb::RangeRequest;
 
 use crate::resource::objects::Change;
 use crate::resource::{Api, meta};

@@ -8,11 +8,11 @@ mod pods;
 mod quotas;
 mod services;
 
-use machinery::custom::definition::CLEANUP;
-use machinery::json::{Value, json};
-use machinery::kind::Kind;
-use machinery::status::Status;
-use store::{Record, View};
+use holdfast_machinery::custom::definition::CLEANUP;
+use holdfast_machinery::json::{Value, json};
+use holdfast_machinery::kind::Kind;
+use holdfast_machinery::status::Status;
+use holdfast_state::{Record, View};
 
 use crate::resource::access::Plugin;
 use crate::resource::objects::Change;
@@ -115,7 +115,7 @@ pub(crate) fn creating(
         certificates::creating(object, &request.pass.user);
     }
     protect(api, kind, object);
-    machinery::defaults::prepare_create(kind, object);
+    holdfast_machinery::defaults::prepare_create(kind, object);
     if definitions::is_definition(kind) {
         definitions::writing(api, object, change);
     }

@@ -1,10 +1,10 @@
 //! What admission adds to pods: service account and token, priority, and tolerations for unhealthy nodes. If no scheduler
 //! runs, a new pod also gets an event that says so.
 
-use machinery::access::nodes::{MIRROR, named_by};
-use machinery::defaults;
-use machinery::json::{Value, json};
-use machinery::status::Status;
+use holdfast_machinery::access::nodes::{MIRROR, named_by};
+use holdfast_machinery::defaults;
+use holdfast_machinery::json::{Value, json};
+use holdfast_machinery::status::Status;
 
 use super::objects;
 use crate::resource::access::Plugin;

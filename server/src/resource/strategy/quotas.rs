@@ -3,12 +3,12 @@
 
 use std::collections::BTreeSet;
 
-use machinery::admission::limits;
-use machinery::admission::quota::{self, Refusal};
-use machinery::custom::in_place;
-use machinery::json::Value;
-use machinery::kind::Kind;
-use machinery::status::Status;
+use holdfast_machinery::admission::limits;
+use holdfast_machinery::admission::quota::{self, Refusal};
+use holdfast_machinery::custom::in_place;
+use holdfast_machinery::json::Value;
+use holdfast_machinery::kind::Kind;
+use holdfast_machinery::status::Status;
 
 use super::objects;
 use crate::resource::access::Plugin;

@@ -6,8 +6,8 @@
 use std::collections::{BTreeSet, HashMap};
 use std::net::Ipv4Addr;
 
-use machinery::json::{Value, json};
-use machinery::status::{Fault, FieldError, Status};
+use holdfast_machinery::json::{Value, json};
+use holdfast_machinery::status::{Fault, FieldError, Status};
 
 use crate::resource::objects::Change;
 use crate::resource::objects::stored;

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use machinery::custom::{follow_rules, in_place};
-use machinery::json::{Value, json};
-use machinery::kind::Kind;
-use machinery::status::Status;
-use machinery::{admission, validate};
+use holdfast_machinery::custom::{follow_rules, in_place};
+use holdfast_machinery::json::{Value, json};
+use holdfast_machinery::kind::Kind;
+use holdfast_machinery::status::Status;
+use holdfast_machinery::{admission, validate};
 
 use super::{Outcome, Plan};
 use crate::resource::objects::Change;

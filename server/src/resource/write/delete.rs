@@ -1,11 +1,11 @@
 //! Delete: at once, or when nothing holds the object any more.
 
+use holdfast_machinery::decode::decode;
+use holdfast_machinery::json::{Value, json};
+use holdfast_machinery::kind::Kind;
+use holdfast_machinery::schema::Schemas;
+use holdfast_machinery::status::{About, Fault, FieldError, Status};
 use http::StatusCode;
-use machinery::decode::decode;
-use machinery::json::{Value, json};
-use machinery::kind::Kind;
-use machinery::schema::Schemas;
-use machinery::status::{About, Fault, FieldError, Status};
 
 use super::{Edit, Outcome};
 use crate::resource::objects::Change;
@@ -151,7 +151,7 @@ impl Api {
             match self.write(&one, Edit::Delete(deletion)).await {
                 Ok(_) => {}
                 // Somebody else has deleted it.
-                Err(gone) if gone.reason == machinery::status::Reason::NotFound => {}
+                Err(gone) if gone.reason == holdfast_machinery::status::Reason::NotFound => {}
                 Err(error) => return Err(error),
             }
         }

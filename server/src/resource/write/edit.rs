@@ -1,10 +1,10 @@
 //! Makes the new object from what the client sent: the edit itself, then the defaults, then the owners of fields.
 
-use machinery::json::Value;
-use machinery::kind::Kind;
-use machinery::owned::{Converted, Halt, Writer};
-use machinery::status::Status;
-use machinery::validate;
+use holdfast_machinery::json::Value;
+use holdfast_machinery::kind::Kind;
+use holdfast_machinery::owned::{Converted, Halt, Writer};
+use holdfast_machinery::status::Status;
+use holdfast_machinery::validate;
 
 use super::create::{check_place, wipe};
 use super::delete::Deletion;

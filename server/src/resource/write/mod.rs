@@ -14,11 +14,11 @@ mod update;
 
 use std::sync::Arc;
 
+use holdfast_machinery::json::Value;
+use holdfast_machinery::kind::Kind;
+use holdfast_machinery::status::Status;
+use holdfast_machinery::{custom, owned};
 use http::StatusCode;
-use machinery::json::Value;
-use machinery::kind::Kind;
-use machinery::status::Status;
-use machinery::{custom, owned};
 use tokio::sync::OwnedSemaphorePermit;
 
 pub(crate) use self::delete::Deletion;

@@ -1,11 +1,11 @@
 //! Patches and applied objects, as clients send them.
 
-use machinery::custom;
-use machinery::decode::{Media, conform, decode, restore};
-use machinery::json::Value;
-use machinery::patch::{self, PatchType};
-use machinery::schema::Schemas;
-use machinery::status::{About, Fault, FieldError, Status};
+use holdfast_machinery::custom;
+use holdfast_machinery::decode::{Media, conform, decode, restore};
+use holdfast_machinery::json::Value;
+use holdfast_machinery::patch::{self, PatchType};
+use holdfast_machinery::schema::Schemas;
+use holdfast_machinery::status::{About, Fault, FieldError, Status};
 
 use crate::resource::request::{Request, mismatch};
 

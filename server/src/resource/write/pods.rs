@@ -2,8 +2,8 @@
 
 use http::StatusCode;
 
-use machinery::json::{Value, json};
-use machinery::status::{About, Reason, Status};
+use holdfast_machinery::json::{Value, json};
+use holdfast_machinery::status::{About, Reason, Status};
 
 use super::Edit;
 use super::create::check_place;

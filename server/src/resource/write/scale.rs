@@ -1,12 +1,12 @@
 //! The subresource `scale`: the number of replicas, in the same form for every kind.
 
-use machinery::custom::Scale;
+use holdfast_machinery::custom::Scale;
 
-use machinery::json::{Map, Value, json};
-use machinery::kind::Kind;
-use machinery::owned;
-use machinery::selector::labels::Labels;
-use machinery::status::{Fault, FieldError, Status};
+use holdfast_machinery::json::{Map, Value, json};
+use holdfast_machinery::kind::Kind;
+use holdfast_machinery::owned;
+use holdfast_machinery::selector::labels::Labels;
+use holdfast_machinery::status::{Fault, FieldError, Status};
 
 use super::edit::{Edit, Sent};
 use crate::resource::objects::stored::Object;

@@ -1,10 +1,10 @@
 //! What happens to a changed object before it is written: preconditions, fields that must stay, and rules.
 
-use machinery::admission::warnings;
-use machinery::json::{Text, Value, json};
-use machinery::kind::Kind;
-use machinery::status::{Fault, FieldError, Status};
-use machinery::{custom, defaults, owned, validate};
+use holdfast_machinery::admission::warnings;
+use holdfast_machinery::json::{Text, Value, json};
+use holdfast_machinery::kind::Kind;
+use holdfast_machinery::status::{Fault, FieldError, Status};
+use holdfast_machinery::{custom, defaults, owned, validate};
 
 use crate::resource::request::Request;
 use crate::resource::{Api, meta, strategy};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use store::StoreError;
+use holdfast_state::StoreError;
 
 use super::super::catch_up::{HISTORY_WINDOW, Job, Of, SCAN_REVISIONS, Scan, Told};
 use super::super::watcher::{State, Watcher};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use store::auth::{Asked, Caller as Known, Denial};
-use store::{Reader, StoreError};
+use holdfast_state::auth::{Asked, Caller as Known, Denial};
+use holdfast_state::{Reader, StoreError};
 
 use super::super::catch_up::Scanned;
 use super::super::hub::{Command, Create, Request};

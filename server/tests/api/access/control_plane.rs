@@ -14,9 +14,9 @@ use crate::compared::upstream::Program;
 use crate::relay;
 use crate::shared::{Api, NAMESPACES, deployment};
 use crate::wire::{MERGE, delete, get, patch, post};
-use testkit::certificates::Authority;
-use testkit::eventually;
-use testkit::free_port;
+use holdfast_testkit::certificates::Authority;
+use holdfast_testkit::eventually;
+use holdfast_testkit::free_port;
 
 const JOINING: &str = "abcdef.0123456789abcdef";
 const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";

@@ -8,7 +8,7 @@ use tempfile::TempDir;
 use super::{RBAC, binding};
 use crate::shared::{Api, PODS, pod};
 use crate::wire::{get, post};
-use testkit::{Node, etcdctl, http};
+use holdfast_testkit::{Node, etcdctl, http};
 
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 

@@ -3,7 +3,7 @@
 use super::{RBAC, binding};
 use crate::shared::{Api, CONFIG_MAPS, config_map};
 use crate::wire::{get, post};
-use testkit::eventually;
+use holdfast_testkit::eventually;
 
 #[test]
 fn a_flood_fills_only_the_queue_of_its_own_user() {

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 
 use crate::shared::Api;
 use crate::wire::{Answer, Connection, Request, post};
-use testkit::eventually;
+use holdfast_testkit::eventually;
 
 pub(crate) const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 const ACCOUNTS: &str = "/api/v1/namespaces/default/serviceaccounts";

@@ -10,7 +10,7 @@ use super::{Signer, flag, now, whoami};
 use crate::hook::Hook;
 use crate::shared::{Api, PODS};
 use crate::wire::get;
-use testkit::eventually;
+use holdfast_testkit::eventually;
 
 /// An issuer, and the key that it publishes.
 fn issuer() -> (Hook, Arc<Mutex<Signer>>) {

@@ -11,9 +11,9 @@ use super::{RBAC, binding};
 use crate::cluster::Requests as _;
 use crate::shared::{Api, CONFIG_MAPS, config_map, etcdctl_flags};
 use crate::wire::{Connection, get};
-use testkit::certificates::Authority;
-use testkit::eventually;
-use testkit::{Node, http};
+use holdfast_testkit::certificates::Authority;
+use holdfast_testkit::eventually;
+use holdfast_testkit::{Node, http};
 
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 const READ_SECRET: &str = "get /registry/secrets/default/s";
@@ -32,7 +32,7 @@ fn restore(api: &Api, folder: &TempDir, flags: &[&str]) -> std::path::PathBuf {
         );
         assert!(saved.contains("Snapshot saved"), "{saved}");
     }
-    let mut command = Command::new(testkit::holdfast());
+    let mut command = Command::new(holdfast_testkit::holdfast());
     command
         .args(["snapshot", "restore"])
         .arg(&backup)
@@ -106,9 +106,9 @@ fn only_an_administrator_gets_at_the_signing_key() {
     for name in ["backup", "root"] {
         authority.issue(name, &[]);
     }
-    let (etcd, api) = (testkit::free_port(), testkit::free_port());
+    let (etcd, api) = (holdfast_testkit::free_port(), holdfast_testkit::free_port());
     let url = format!("https://127.0.0.1:{etcd}");
-    let mut command = Command::new(testkit::holdfast());
+    let mut command = Command::new(holdfast_testkit::holdfast());
     command.current_dir(folder.path()).args([
         &format!("--listen-client-urls={url}"),
         &format!("--advertise-client-urls={url}"),

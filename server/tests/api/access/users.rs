@@ -10,8 +10,8 @@ use super::{ACCOUNTS, Signer, claims_of, events_until, flag, name_in, now, part,
 use crate::relay;
 use crate::shared::{Api, PODS, pod};
 use crate::wire::{MERGE, delete, get, patch};
-use testkit::certificates::Authority;
-use testkit::eventually;
+use holdfast_testkit::certificates::Authority;
+use holdfast_testkit::eventually;
 
 const ROBOT: Option<&str> = Some("system:serviceaccount:default:robot");
 

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use machinery::decode::{Media, decode};
-use machinery::schema::Schemas;
+use holdfast_machinery::decode::{Media, decode};
+use holdfast_machinery::schema::Schemas;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
@@ -124,7 +124,7 @@ fn real_definitions_refuse_the_same_as_in_kube_apiserver() {
         .flat_map(|folder| read(&folder));
     let (definitions, examples): (Vec<_>, Vec<_>) =
         all.partition(|one| one["kind"] == "CustomResourceDefinition");
-    let mut random = StdRng::seed_from_u64(testkit::seed());
+    let mut random = StdRng::seed_from_u64(holdfast_testkit::seed());
     let mut stories = vec![
         definitions
             .iter()

@@ -214,7 +214,7 @@ fn recording(name: &str) -> PathBuf {
 
 /// Writes a recording, if `RECORD` is set.
 fn keep(name: &str, answers: &impl Serialize) {
-    if testkit::from_env("RECORD").is_some() {
+    if holdfast_testkit::from_env("RECORD").is_some() {
         let mut file = GzEncoder::new(File::create(recording(name)).unwrap(), Compression::best());
         file.write_all(&serde_json::to_vec(answers).unwrap())
             .unwrap();

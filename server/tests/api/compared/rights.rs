@@ -17,7 +17,7 @@ use crate::access::RBAC;
 use crate::relay;
 use crate::shared::Api;
 use crate::wire::{self, Connection, Request, Watch};
-use testkit::eventually;
+use holdfast_testkit::eventually;
 
 /// Each token is the name that the steps use.
 const TOKENS: &str = r#"nobody,system:serviceaccount:default:nobody,1,"system:serviceaccounts,system:serviceaccounts:default"

@@ -8,10 +8,10 @@ use tempfile::TempDir;
 
 use crate::relay;
 use crate::wire::{Connection, get, post};
-use testkit::certificates::Authority;
-use testkit::check;
-use testkit::eventually;
-use testkit::{free_port, real};
+use holdfast_testkit::certificates::Authority;
+use holdfast_testkit::check;
+use holdfast_testkit::eventually;
+use holdfast_testkit::{free_port, real};
 
 /// It is killed when it is dropped.
 pub(crate) struct Upstream {
@@ -32,7 +32,7 @@ pub(crate) struct Program {
 impl Program {
     pub(crate) fn start(name: &str, flags: &str, folder: &Path) -> Self {
         let log = folder.join(format!("{name}.log"));
-        let mut command = Command::new(testkit::tool(name));
+        let mut command = Command::new(holdfast_testkit::tool(name));
         command
             .args(flags.split_whitespace())
             .current_dir(folder)

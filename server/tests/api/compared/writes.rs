@@ -107,7 +107,7 @@ fn story(subject: &Value, name: &str, random: &mut StdRng) -> Story {
 fn stories(text: &str, writes: u64) -> impl Iterator<Item = Story> {
     let file: Value = serde_saphyr::from_str(text).unwrap();
     let list = |name: &str| file[name].as_array().cloned().unwrap_or_default();
-    let mut random = StdRng::seed_from_u64(testkit::seed());
+    let mut random = StdRng::seed_from_u64(holdfast_testkit::seed());
     let written = |one: &Value| {
         step(
             one[0].as_str().unwrap(),
@@ -122,7 +122,7 @@ fn stories(text: &str, writes: u64) -> impl Iterator<Item = Story> {
         .iter()
         .map(|story| story.as_array().unwrap().iter().map(written).collect())
         .collect();
-    let count = usize::try_from(testkit::from_env("WRITES").unwrap_or(writes))
+    let count = usize::try_from(holdfast_testkit::from_env("WRITES").unwrap_or(writes))
         .unwrap()
         .div_ceil(WRITES);
     let subjects = list("subjects").into_iter().cycle().take(count).enumerate();

@@ -7,9 +7,9 @@ use std::path::Path;
 use browser::Browser;
 use serde_json::{Value, json};
 
-use testkit::eventually;
-use testkit::http::{self, Answer};
-use testkit::{Node, free_port};
+use holdfast_testkit::eventually;
+use holdfast_testkit::http::{self, Answer};
+use holdfast_testkit::{Node, free_port};
 
 /// Where the resource API of a node listens.
 struct Api(String);
@@ -174,7 +174,7 @@ fn a_browser_shows_nodes_kinds_changes_and_the_history_of_an_object() {
 #[ignore = "make test-long PARTS=browser"]
 fn the_page_shows_all_members_and_marks_those_that_do_not_answer() {
     let mut cluster = crate::cluster::start();
-    let names = testkit::NAMES;
+    let names = holdfast_testkit::NAMES;
     let apis: Vec<_> = cluster.apis.iter().cloned().map(Api).collect();
     // The leader may change meanwhile: the page shows which member it is.
     let (asked, other) = (1, 2);

@@ -37,7 +37,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use case::Case;
 use run::Target;
 
-use testkit::{Cluster, free_port};
+use holdfast_testkit::{Cluster, free_port};
 
 /// Cases at the same time.
 const WORKERS: usize = 4;

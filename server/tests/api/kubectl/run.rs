@@ -11,8 +11,8 @@ use tempfile::TempDir;
 
 use super::case::{Case, Step, words};
 use super::expected::is_so;
-use testkit::http;
-use testkit::retry;
+use holdfast_testkit::http;
+use holdfast_testkit::retry;
 
 /// How long a test waits for something that must happen.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -145,14 +145,14 @@ impl Run<'_> {
         let is_etcdctl = words.first().is_some_and(|word| word == "etcdctl");
         let mut command = if is_etcdctl {
             words.remove(0);
-            let mut command = Command::new(testkit::tool("etcdctl"));
+            let mut command = Command::new(holdfast_testkit::tool("etcdctl"));
             command.args(crate::shared::etcdctl_flags(
                 &self.target.etcd,
                 &self.target.pki,
             ));
             command
         } else {
-            Command::new(testkit::tool("kubectl"))
+            Command::new(holdfast_testkit::tool("kubectl"))
         };
         // A file, unlike a pipe, takes the whole text before the command reads.
         let stdin = Output::new();

@@ -3,15 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{HeaderMap, Request};
-use http_body_util::{BodyExt, Full};
-use hyper::client::conn::http2;
-use hyper_util::rt::{TokioExecutor, TokioIo};
-use prost::Message;
-use proto::etcd::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcd::etcdserverpb::request_op::Request as Operation;
-use proto::etcd::etcdserverpb::watch_request::RequestUnion;
-use proto::etcd::etcdserverpb::{
+use holdfast_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
+use holdfast_proto::etcd::etcdserverpb::request_op::Request as Operation;
+use holdfast_proto::etcd::etcdserverpb::watch_request::RequestUnion;
+use holdfast_proto::etcd::etcdserverpb::{
     AlarmRequest, AuthRoleAddRequest, AuthRoleDeleteRequest, AuthRoleGetRequest,
     AuthRoleGrantPermissionRequest, AuthRoleRevokePermissionRequest, AuthUserAddRequest,
     AuthUserChangePasswordRequest, AuthUserDeleteRequest, AuthUserGetRequest,
@@ -21,16 +16,21 @@ use proto::etcd::etcdserverpb::{
     MemberUpdateRequest, MoveLeaderRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
     WatchCreateRequest, WatchRequest, WatchResponse,
 };
-use proto::etcd::v3electionpb::{
+use holdfast_proto::etcd::v3electionpb::{
     CampaignRequest, LeaderKey, LeaderRequest, ProclaimRequest, ResignRequest,
 };
-use proto::etcd::v3lockpb::{LockRequest, UnlockRequest};
+use holdfast_proto::etcd::v3lockpb::{LockRequest, UnlockRequest};
+use holdfast_server::etcd::Rpc;
+use http::{HeaderMap, Request};
+use http_body_util::{BodyExt, Full};
+use hyper::client::conn::http2;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use prost::Message;
 use serde_json::json;
-use server::etcd::Rpc;
 
 use super::{CHEAP, PASSWORD, add_user, base64, done, enable, log_in};
-use testkit::Node;
-use testkit::real::{self, Etcd};
+use holdfast_testkit::Node;
+use holdfast_testkit::real::{self, Etcd};
 
 /// The users, after nobody and one with a token that nobody gave out.
 const USERS: [&str; 6] = ["idle", "reader", "writer", "owner", "part", "root"];

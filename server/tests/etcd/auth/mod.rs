@@ -7,17 +7,17 @@ mod matrix;
 use std::path::Path;
 use std::time::Duration;
 
-use client::raw::End;
-use client::{Client, Code, Error, Keys, Options};
-use proto::etcd::etcdserverpb::AuthenticateRequest;
-use proto::etcd::etcdserverpb::auth_client::AuthClient;
+use holdfast_client::raw::End;
+use holdfast_client::{Client, Code, Error, Keys, Options};
+use holdfast_proto::etcd::etcdserverpb::AuthenticateRequest;
+use holdfast_proto::etcd::etcdserverpb::auth_client::AuthClient;
 use serde_json::{Value, json};
 
-use testkit::eventually;
-use testkit::eventually_async;
-use testkit::http::{self, Answer};
-use testkit::real::{self, Etcd, says};
-use testkit::{Node, Signal, etcdctl, free_port};
+use holdfast_testkit::eventually;
+use holdfast_testkit::eventually_async;
+use holdfast_testkit::http::{self, Answer};
+use holdfast_testkit::real::{self, Etcd, says};
+use holdfast_testkit::{Node, Signal, etcdctl, free_port};
 
 const PASSWORD: &str = "pass-w0rd-of-all";
 
@@ -81,7 +81,9 @@ fn refusal(answer: &Answer) -> (i64, String) {
 }
 
 async fn connect(node: &Node) -> Client {
-    client::raw::connect(node.endpoint.clone()).await.unwrap()
+    holdfast_client::raw::connect(node.endpoint.clone())
+        .await
+        .unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]

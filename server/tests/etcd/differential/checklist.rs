@@ -1,15 +1,15 @@
 //! Rules that are easy to get wrong. Both servers are asked, and the expected answer is written down.
 
 use bytes::Bytes;
-use proto::etcd::etcdserverpb::compare::{CompareTarget, TargetUnion};
-use proto::etcd::etcdserverpb::request_op::Request as TxnOp;
-use proto::etcd::etcdserverpb::response_op::Response;
-use proto::etcd::etcdserverpb::{
+use holdfast_proto::etcd::etcdserverpb::compare::{CompareTarget, TargetUnion};
+use holdfast_proto::etcd::etcdserverpb::request_op::Request as TxnOp;
+use holdfast_proto::etcd::etcdserverpb::response_op::Response;
+use holdfast_proto::etcd::etcdserverpb::{
     CompactionRequest, Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp,
     TxnRequest, WatchCreateRequest,
 };
-use proto::etcd::mvccpb::event::EventType;
-use proto::etcd::mvccpb::{Event, KeyValue};
+use holdfast_proto::etcd::mvccpb::event::EventType;
+use holdfast_proto::etcd::mvccpb::{Event, KeyValue};
 use tonic::Code;
 
 use crate::differential::command::{Answer, Command, Watched};

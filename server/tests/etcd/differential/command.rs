@@ -1,11 +1,11 @@
 //! What is sent to both servers, and what comes back, in a form that can be compared and printed.
 
-use proto::etcd::etcdserverpb::{
+use holdfast_proto::etcd::etcdserverpb::{
     AlarmRequest, AlarmResponse, CompactionRequest, CompactionResponse, DeleteRangeRequest,
     DeleteRangeResponse, HashKvRequest, HashKvResponse, PutRequest, PutResponse, RangeRequest,
     RangeResponse, TxnRequest, TxnResponse, WatchCreateRequest,
 };
-use proto::etcd::mvccpb::Event;
+use holdfast_proto::etcd::mvccpb::Event;
 use tonic::{Code, Status};
 
 /// One step of a run.

@@ -4,13 +4,13 @@
 //! items that a sort finds equal), and what [`EXCEPTIONS`] lists.
 
 use bytes::Bytes;
-use proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
-use proto::etcd::etcdserverpb::request_op::Request;
-use proto::etcd::etcdserverpb::response_op::Response;
-use proto::etcd::etcdserverpb::{
+use holdfast_proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
+use holdfast_proto::etcd::etcdserverpb::request_op::Request;
+use holdfast_proto::etcd::etcdserverpb::response_op::Response;
+use holdfast_proto::etcd::etcdserverpb::{
     RangeRequest, RangeResponse, ResponseHeader, TxnRequest, TxnResponse,
 };
-use proto::etcd::mvccpb::KeyValue;
+use holdfast_proto::etcd::mvccpb::KeyValue;
 use tonic::Code;
 
 use crate::differential::command::{Answer, Command, Streamed};

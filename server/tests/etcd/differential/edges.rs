@@ -3,14 +3,14 @@
 use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes};
-use http::uri::PathAndQuery;
-use prost::Message;
-use prost::encoding::encoded_len_varint;
-use proto::etcd::etcdserverpb::request_op::Request as TxnOp;
-use proto::etcd::etcdserverpb::{
+use holdfast_proto::etcd::etcdserverpb::request_op::Request as TxnOp;
+use holdfast_proto::etcd::etcdserverpb::{
     Compare, DeleteRangeRequest, HashKvRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
     WatchCreateRequest,
 };
+use http::uri::PathAndQuery;
+use prost::Message;
+use prost::encoding::encoded_len_varint;
 use tonic::client::Grpc;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::metadata::{AsciiMetadataKey, AsciiMetadataValue};

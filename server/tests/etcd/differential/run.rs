@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use testkit::from_env;
+use holdfast_testkit::from_env;
 use tokio::runtime::Builder;
 
 use crate::differential::command::{Answer, Command};
@@ -36,7 +36,7 @@ fn flags(episode: u64) -> [&'static str; 2] {
 
 #[test]
 fn random_requests_are_answered_alike() {
-    let seed = testkit::seed();
+    let seed = holdfast_testkit::seed();
     let commands = usize::try_from(from_env("COMMANDS").unwrap_or(30_000)).unwrap();
     let episodes = commands.div_ceil(EPISODE) as u64;
     let length = commands / usize::try_from(episodes).unwrap();

@@ -6,8 +6,8 @@ use rustix::fs::statvfs;
 use tempfile::TempDir;
 
 use crate::differential::side::Side;
-use testkit::Node;
-use testkit::real::{Etcd, peer_url};
+use holdfast_testkit::Node;
+use holdfast_testkit::real::{Etcd, peer_url};
 
 /// Free space for four pairs: Holdfast refuses writes long before a disk is full.
 const ROOM: u64 = 8 << 30;
@@ -50,8 +50,9 @@ impl Servers {
 
     /// Connections to both: etcd's first.
     pub(crate) async fn connect(&mut self) -> (Side, Side) {
-        let connect =
-            async |endpoint: &str| Side::new(client::raw::connect(endpoint).await.unwrap());
+        let connect = async |endpoint: &str| {
+            Side::new(holdfast_client::raw::connect(endpoint).await.unwrap())
+        };
         (
             connect(&self.etcd.endpoint).await,
             connect(&self.holdfast.endpoint).await,

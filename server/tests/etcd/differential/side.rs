@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use client::Client;
-use proto::etcd::etcdserverpb::kv_client::KvClient;
-use proto::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
-use proto::etcd::etcdserverpb::watch_request::RequestUnion;
-use proto::etcd::etcdserverpb::{
+use holdfast_client::Client;
+use holdfast_proto::etcd::etcdserverpb::kv_client::KvClient;
+use holdfast_proto::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
+use holdfast_proto::etcd::etcdserverpb::watch_request::RequestUnion;
+use holdfast_proto::etcd::etcdserverpb::{
     RangeRequest, RangeResponse, RangeStreamResponse, WatchCreateRequest, WatchProgressRequest,
     WatchRequest, WatchResponse,
 };

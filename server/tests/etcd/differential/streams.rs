@@ -7,15 +7,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use proto::etcd::etcdserverpb::kv_client::KvClient;
-use proto::etcd::etcdserverpb::watch_request::RequestUnion;
-use proto::etcd::etcdserverpb::{
+use holdfast_proto::etcd::etcdserverpb::kv_client::KvClient;
+use holdfast_proto::etcd::etcdserverpb::watch_request::RequestUnion;
+use holdfast_proto::etcd::etcdserverpb::{
     CompactionRequest, WatchCancelRequest, WatchCreateRequest, WatchProgressRequest, WatchRequest,
     WatchResponse,
 };
-use proto::etcd::mvccpb::Event;
+use holdfast_proto::etcd::mvccpb::Event;
+use holdfast_testkit::from_env;
 use rand::Rng;
-use testkit::from_env;
 use tokio::sync::mpsc::{Sender, channel};
 use tokio::time::timeout;
 use tonic::transport::Channel;
@@ -67,7 +67,8 @@ struct Confirmed {
 impl End {
     async fn open(side: &Side) -> Self {
         let (requests, outgoing) = channel(4);
-        let mut watches = proto::etcd::etcdserverpb::watch_client::WatchClient::new(side.channel());
+        let mut watches =
+            holdfast_proto::etcd::etcdserverpb::watch_client::WatchClient::new(side.channel());
         // etcd sends no headers before its first response, so each stream begins with a watcher.
         let first = union(RequestUnion::CreateRequest(WatchCreateRequest {
             key: "first".into(),
@@ -440,7 +441,7 @@ fn episode(seed: u64, steps: usize) -> Tally {
 
 #[test]
 fn watchers_of_etcd_and_holdfast_get_the_same_events() {
-    let seed = testkit::seed();
+    let seed = holdfast_testkit::seed();
     let steps = usize::try_from(from_env("WATCH_STEPS").unwrap_or(4_000)).unwrap();
     let pairs = usize::try_from(from_env("PAIRS").unwrap_or(4)).unwrap();
     println!("SEED={seed} WATCH_STEPS={steps}");

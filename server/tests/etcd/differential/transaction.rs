@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use proto::etcd::etcdserverpb::compare::TargetUnion;
-use proto::etcd::etcdserverpb::request_op::Request;
-use proto::etcd::etcdserverpb::{Compare, RangeRequest, RequestOp, TxnRequest};
+use holdfast_proto::etcd::etcdserverpb::compare::TargetUnion;
+use holdfast_proto::etcd::etcdserverpb::request_op::Request;
+use holdfast_proto::etcd::etcdserverpb::{Compare, RangeRequest, RequestOp, TxnRequest};
 use rand::Rng;
 
 use crate::differential::generate::Generator;

@@ -3,11 +3,11 @@
 use std::path::Path;
 use std::time::Duration;
 
-use client::{Client, ListOptions, Options};
+use holdfast_client::{Client, ListOptions, Options};
 
 use crate::disk::template::{ADVICE, FLAGS, Outcome, Template, connect, name_of, named, outcome};
-use testkit::Node;
-use testkit::fault::Fault;
+use holdfast_testkit::Node;
+use holdfast_testkit::fault::Fault;
 
 /// Puts until the node is gone; gives what was acknowledged.
 async fn put_until_it_stops(client: &Client, prefix: &str, bytes: usize) -> Vec<(String, i64)> {
@@ -92,7 +92,9 @@ async fn a_failed_read_stops_a_running_node() {
         revision: 30,
         ..ListOptions::default()
     };
-    let error = client.list_with(client::Keys::prefix("large"), past).await;
+    let error = client
+        .list_with(holdfast_client::Keys::prefix("large"), past)
+        .await;
     // At revision 30 there is no large key yet, so no table is needed. At 66 there is one.
     let error = match error {
         Ok(list) => {
@@ -102,7 +104,7 @@ async fn a_failed_read_stops_a_running_node() {
                 ..ListOptions::default()
             };
             client
-                .list_with(client::Keys::prefix("large"), past)
+                .list_with(holdfast_client::Keys::prefix("large"), past)
                 .await
                 .map(|_| ())
         }
@@ -200,7 +202,7 @@ async fn on_a_slow_disk_only_writes_wait_and_a_late_write_has_an_unknown_outcome
     assert!(!late.is_finished(), "the write does not wait for the disk");
     let error = late.await.unwrap().unwrap_err();
     assert!(
-        matches!(&error, client::Error::Unknown { message } if message == "etcdserver: request timed out"),
+        matches!(&error, holdfast_client::Error::Unknown { message } if message == "etcdserver: request timed out"),
         "{error}"
     );
     drop(fault);

@@ -41,8 +41,8 @@ fn written(file: &Path) -> u64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_flipped_bit_in_any_file_is_detected_or_harmless() {
-    let seed = testkit::seed();
-    let flips = testkit::from_env("FLIPS").unwrap_or(200);
+    let seed = holdfast_testkit::seed();
+    let flips = holdfast_testkit::from_env("FLIPS").unwrap_or(200);
     eprintln!("bit flips: SEED={seed}, {flips} flips");
     let template = Arc::new(Template::new().await);
     // All flips are chosen before anything runs, so that the machine's timing does not change them.

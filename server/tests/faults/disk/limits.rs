@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use client::Options;
+use holdfast_client::Options;
 use serde_json::Value;
 
 use crate::disk::template::{FLAGS, Template, connect, read_all};
-use testkit::Node;
+use holdfast_testkit::Node;
 
 /// Starts a node that must refuse to start, and returns its error.
 fn refused(wrapper: &[&str], data: &std::path::Path) -> String {

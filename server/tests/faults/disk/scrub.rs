@@ -6,7 +6,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use crate::disk::template::{Outcome, Template, flip, name_of, named, outcome};
-use testkit::Node;
+use holdfast_testkit::Node;
 
 /// Waits for the end of a node that must end by itself; gives the reason.
 fn stopped(node: Node) -> String {

@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use client::{Client, Keys};
-use proto::etcd::mvccpb::KeyValue;
-use proto::etcd::mvccpb::event::EventType;
+use holdfast_client::{Client, Keys};
+use holdfast_proto::etcd::mvccpb::KeyValue;
+use holdfast_proto::etcd::mvccpb::event::EventType;
 use serde_json::Value;
 
 use crate::damage::quiet;
-use testkit::Node;
+use holdfast_testkit::Node;
 
 /// The least memory, so that values are read from files, and no scrub in the background.
 pub(crate) const FLAGS: [&str; 4] = ["--memory-budget", "64MiB", "--scrub-rate", "0"];
@@ -20,7 +20,7 @@ pub(crate) const FLAGS: [&str; 4] = ["--memory-budget", "64MiB", "--scrub-rate",
 /// All that a node can be asked for: what is there now, and every change since the first.
 #[derive(PartialEq, Eq)]
 pub(crate) struct Everything {
-    now: Vec<client::KeyValue>,
+    now: Vec<holdfast_client::KeyValue>,
     changes: Vec<(bool, KeyValue)>,
 }
 
@@ -49,7 +49,7 @@ pub(crate) async fn read_all(client: &Client) -> anyhow::Result<Everything> {
 }
 
 pub(crate) fn connect(node: &Node) -> impl Future<Output = Client> + Send + use<> {
-    let connecting = client::raw::connect(node.endpoint.clone());
+    let connecting = holdfast_client::raw::connect(node.endpoint.clone());
     async { connecting.await.unwrap() }
 }
 

@@ -595,7 +595,7 @@ fn random(seed: u64) -> History {
 
 #[test]
 fn random_good_histories_pass() {
-    for seed in testkit::each_seed(20) {
+    for seed in holdfast_testkit::each_seed(20) {
         let history = random(seed);
         let verdict = verdict(&history);
         assert!(
@@ -653,7 +653,7 @@ fn follows_unanswered_delete(operation: &Operation, earlier: &[Operation]) -> bo
 #[test]
 fn a_good_history_with_one_false_answer_is_rejected() {
     let mut lies = 0;
-    let first = testkit::seed();
+    let first = holdfast_testkit::seed();
     for seed in first..first + 10 {
         let good = random(seed);
         let mut rng = SimRng::seed_from_u64(seed);

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use machinery::json::{Value, json};
+use holdfast_machinery::json::{Value, json};
 
 use crate::protobuf::{Body, Constant, Declaration, Field, Meant, Name, Types, definition, full};
 

@@ -6,7 +6,7 @@ use std::io::Write as _;
 use std::path::Path;
 
 use flate2::{Compression, write::GzEncoder};
-use machinery::json::Value;
+use holdfast_machinery::json::Value;
 
 /// Upstream's tests keep these files equal to what its code creates.
 const FOLDER: &str = "plugin/pkg/auth/authorizer/rbac/bootstrappolicy/testdata";

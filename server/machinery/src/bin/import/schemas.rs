@@ -5,7 +5,7 @@ use std::error::Error;
 use std::io::Write as _;
 
 use flate2::{Compression, GzBuilder};
-use machinery::json::{Map, Value, json};
+use holdfast_machinery::json::{Map, Value, json};
 
 use crate::enums;
 use crate::protobuf::Types;
@@ -173,7 +173,7 @@ mod tests {
 
     #[test]
     fn converting_the_existing_file_again_changes_nothing() {
-        let documents = machinery::schema::documents();
+        let documents = holdfast_machinery::schema::documents();
         let twice = convert(documents.clone());
         assert_eq!(twice, Value::Object(documents));
     }

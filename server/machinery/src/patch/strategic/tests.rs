@@ -719,7 +719,7 @@ mod difference {
             schema: Some(schema),
             merged: &merged,
         };
-        for seed in testkit::each_seed(500) {
+        for seed in holdfast_testkit::each_seed(500) {
             let mut random = Random(seed);
             let (from, to) = (random.node(3), random.node(3));
             let patch = Value::Object(maps(known, &from, &to, false));
@@ -741,7 +741,7 @@ mod difference {
             schema: Some(schema),
             merged: &merged,
         };
-        for seed in testkit::each_seed(500) {
+        for seed in holdfast_testkit::each_seed(500) {
             let mut random = Random(seed);
             let (from, to) = (random.node(2), random.node(2));
             let patch = Value::Object(maps(known, &from, &to, false));

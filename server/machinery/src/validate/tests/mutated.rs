@@ -71,7 +71,7 @@ impl Dice {
 
 #[test]
 fn validation_of_random_objects_never_panics() {
-    for seed in testkit::each_seed(8) {
+    for seed in holdfast_testkit::each_seed(8) {
         let mut dice = Dice(seed);
         for object in good_objects() {
             let kind = kind_of(&object);

@@ -8,12 +8,12 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use machinery::access::audit::{Choice, Level, Policy, Stage};
-use machinery::access::{Action, User};
-use machinery::decode::{Media, decode};
-use machinery::json::{Value, json};
-use machinery::schema::Schemas;
-use machinery::status::Status;
+use holdfast_machinery::access::audit::{Choice, Level, Policy, Stage};
+use holdfast_machinery::access::{Action, User};
+use holdfast_machinery::decode::{Media, decode};
+use holdfast_machinery::json::{Value, json};
+use holdfast_machinery::schema::Schemas;
+use holdfast_machinery::status::Status;
 
 use self::file::Rotating;
 use super::{AuditSettings, read};

@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
-use machinery::access::rbac::Source;
-use machinery::access::{CREDENTIAL, User};
-use machinery::json::Value;
-use machinery::status::Status;
-use machinery::table::seconds;
+use holdfast_machinery::access::rbac::Source;
+use holdfast_machinery::access::{CREDENTIAL, User};
+use holdfast_machinery::json::Value;
+use holdfast_machinery::status::Status;
+use holdfast_machinery::table::seconds;
 use parking_lot::Mutex;
 
 use super::bootstrap::entry;

@@ -2,9 +2,9 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use machinery::access::User;
-use machinery::json::Value;
-use machinery::table::seconds;
+use holdfast_machinery::access::User;
+use holdfast_machinery::json::Value;
+use holdfast_machinery::table::seconds;
 
 use super::{Known, Proof, digest_of};
 use crate::resource::access::related::rest_on;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use holdfast_machinery::access::{Action, User, account_of};
+use holdfast_machinery::status::Status;
 use http::{HeaderMap, HeaderValue};
-use machinery::access::{Action, User, account_of};
-use machinery::status::Status;
 use percent_encoding::percent_decode_str;
 
 use crate::resource::Api;

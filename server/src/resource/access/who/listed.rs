@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use machinery::access::User;
+use holdfast_machinery::access::User;
 
 use super::{Digest, Known, Proof, digest_of};
 

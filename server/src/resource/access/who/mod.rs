@@ -14,12 +14,12 @@ use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use holdfast_machinery::access::claims::{Configuration, Mapper};
+use holdfast_machinery::access::escalation::quoted;
+use holdfast_machinery::access::{ANONYMOUS, MASTERS, User};
+use holdfast_machinery::json::{Value, json};
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
-use machinery::access::claims::{Configuration, Mapper};
-use machinery::access::escalation::quoted;
-use machinery::access::{ANONYMOUS, MASTERS, User};
-use machinery::json::{Value, json};
 use parking_lot::RwLock;
 use ring::digest;
 use serde::Deserialize as _;

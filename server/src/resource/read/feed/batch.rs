@@ -5,10 +5,10 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use machinery::kind::Kind;
-use machinery::status::Status;
-use proto::etcd::mvccpb::Event;
-use proto::etcd::mvccpb::event::EventType;
+use holdfast_machinery::kind::Kind;
+use holdfast_machinery::status::Status;
+use holdfast_proto::etcd::mvccpb::Event;
+use holdfast_proto::etcd::mvccpb::event::EventType;
 
 use crate::resource::error;
 use crate::resource::objects::Registry;

@@ -12,12 +12,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use machinery::kind::Kind;
-use machinery::status::Status;
+use holdfast_machinery::kind::Kind;
+use holdfast_machinery::status::Status;
+use holdfast_proto::etcd::mvccpb::Event;
+use holdfast_proto::etcd::mvccpb::event::EventType;
+use holdfast_state::{Record, View};
 use parking_lot::Mutex;
-use proto::etcd::mvccpb::Event;
-use proto::etcd::mvccpb::event::EventType;
-use store::{Record, View};
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::sync::{Notify, broadcast, watch};
 use tokio::time::Instant;

@@ -8,8 +8,8 @@ mod watch;
 use anyhow::{Context, Result};
 use etcd_client::Client;
 
-use testkit::Node;
-use testkit::real::Etcd;
+use holdfast_testkit::Node;
+use holdfast_testkit::real::Etcd;
 
 /// Runs some work of the library with Holdfast. The real etcd must pass the same checks.
 async fn works(work: impl AsyncFn(Client) -> Result<()>) -> Result<()> {

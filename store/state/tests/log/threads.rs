@@ -1,0 +1,100 @@
+//! The log under several threads, on a real folder.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use holdfast_state::fs::{RealFs, WalFs, observed};
+use holdfast_state::log::{Log, LogOptions};
+
+use crate::common::{all, entries, id, must, options};
+
+#[test]
+fn closing_writes_everything_and_ends_the_worker() {
+    let folder = tempfile::tempdir().unwrap();
+    let open = || Log::open(Arc::new(RealFs::new(folder.path())), options(1 << 20)).unwrap();
+    let (log, worker, _) = open();
+    let thread = std::thread::spawn(move || worker.run());
+    log.append(entries(1, 0..1000, 100), must());
+    log.save_committed(id(1, 990));
+    drop(log);
+    thread.join().unwrap();
+
+    let (log, _worker, recovered) = open();
+    assert_eq!(
+        (recovered.last, recovered.committed),
+        (Some(id(1, 999)), Some(id(1, 990)))
+    );
+    assert_eq!(all(&log).unwrap(), entries(1, 0..1000, 100));
+}
+
+#[test]
+fn readers_see_whole_entries_while_the_log_is_written_purged_and_rolled_over() {
+    let folder = tempfile::tempdir().unwrap();
+    let options = LogOptions {
+        tail_bytes: 20_000,
+        ..options(64 << 10)
+    };
+    let (log, worker, _) =
+        Log::open(Arc::new(RealFs::new(folder.path())), options.clone()).unwrap();
+    let writer = std::thread::spawn(move || worker.run());
+    let is_over = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        for _ in 0..2 {
+            scope.spawn(|| {
+                let mut reads = 0;
+                while reads == 0 || !is_over.load(Ordering::Relaxed) {
+                    let range = log.range();
+                    let Ok(found) = log.entries(range.clone(), 1 << 20) else {
+                        continue;
+                    };
+                    for (index, entry) in range.zip(&found) {
+                        assert_eq!(*entry, crate::common::entry(1, index, 200));
+                    }
+                    reads += found.len();
+                }
+            });
+        }
+        for start in (0..4000).step_by(20) {
+            log.append(entries(1, start..start + 20, 200), must());
+            if start % 200 == 100 {
+                log.wait_synced(start + 19).unwrap();
+            }
+            if start % 1000 == 500 {
+                log.purge(id(1, start - 300), must());
+            }
+        }
+        log.wait_synced(3999).unwrap();
+        is_over.store(true, Ordering::Relaxed);
+    });
+    assert_eq!(log.range(), 3201..4000);
+    log.close();
+    writer.join().unwrap();
+    // Segments that the keeper had no time to remove go after the next start, here by the worker after a write.
+    let fs = Arc::new(RealFs::new(folder.path()));
+    let (log, mut worker, _) = Log::open(fs, options).unwrap();
+    log.append(entries(1, 4000..4001, 200), must());
+    worker.run_once();
+    let segments = std::fs::read_dir(folder.path()).unwrap().count();
+    assert!(segments < 8, "{segments} segments left");
+}
+
+#[test]
+fn an_observer_sees_the_syncs_that_writes_wait_for() {
+    let folder = tempfile::tempdir().unwrap();
+    let count = Arc::new(AtomicU64::new(0));
+    let counted = Arc::clone(&count);
+    let fs: Arc<dyn WalFs> = Arc::new(RealFs::new(folder.path()));
+    let fs = observed(
+        fs,
+        Arc::new(move |sync| {
+            counted.fetch_add(1, Ordering::Relaxed);
+            sync()
+        }),
+    );
+    let (log, mut worker, _) = Log::open(fs, options(4096)).unwrap();
+    let opened = count.load(Ordering::Relaxed);
+    log.append(entries(1, 0..2, 10), must());
+    log.append(entries(1, 2..4, 10), must());
+    worker.run_once();
+    assert_eq!(count.load(Ordering::Relaxed), opened + 1);
+}

@@ -1,0 +1,345 @@
+//! Users and roles: what changes them, what outlives a restart, and that each command is judged when it is applied.
+
+use std::sync::Arc;
+
+use holdfast_proto::command::auth_change::Change;
+use holdfast_proto::command::{AuthChange, Batch, Command, Login, command::Op};
+use holdfast_proto::etcd::authpb::permission::Type;
+use holdfast_proto::etcd::authpb::{Permission, User, UserAddOptions};
+use holdfast_proto::etcd::etcdserverpb::{
+    AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthRoleDeleteRequest,
+    AuthRoleGrantPermissionRequest, AuthRoleRevokePermissionRequest, AuthUserDeleteRequest,
+    AuthUserGrantRoleRequest, AuthUserRevokeRoleRequest, CompactionRequest, LeaseGrantRequest,
+    LeaseRevokeRequest, PutRequest,
+};
+use holdfast_state::auth::Denial;
+use holdfast_state::engine::memory::MemoryEngine;
+use holdfast_state::engine::{Batch as EngineBatch, Family, StateEngine as _};
+use holdfast_state::{
+    Answer, BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, LoginChange, Machine, Options, Payload,
+    Refusal, layout, level,
+};
+use prost::Message as _;
+
+use crate::commands::{apply, apply_one, delete, put};
+
+fn machine() -> (Machine, Arc<MemoryEngine>) {
+    let engine = Arc::new(MemoryEngine::new());
+    let machine = Machine::open(engine.clone(), Options::default()).unwrap();
+    (machine, engine)
+}
+
+fn change(change: Change) -> Op {
+    Op::AuthChange(AuthChange {
+        change: Some(change),
+    })
+}
+
+fn add_user(name: &str) -> Op {
+    change(Change::AddUser(User {
+        name: name.to_owned().into(),
+        password: "hash".into(),
+        ..User::default()
+    }))
+}
+
+fn grant(user: &str, role: &str) -> Op {
+    change(Change::GrantRole(AuthUserGrantRoleRequest {
+        user: user.to_owned(),
+        role: role.to_owned(),
+    }))
+}
+
+fn add_role(name: &str) -> Op {
+    change(Change::AddRole(AuthRoleAddRequest {
+        name: name.to_owned(),
+    }))
+}
+
+fn permit(role: &str, perm_type: Type, key: &str, range_end: &str) -> Op {
+    change(Change::GrantPermission(AuthRoleGrantPermissionRequest {
+        name: role.to_owned(),
+        perm: Some(Permission {
+            perm_type: perm_type as i32,
+            key: key.to_owned().into(),
+            range_end: range_end.to_owned().into(),
+        }),
+    }))
+}
+
+fn forbid(role: &str, key: &str, range_end: &str) -> Op {
+    change(Change::RevokePermission(AuthRoleRevokePermissionRequest {
+        role: role.to_owned(),
+        key: key.to_owned().into(),
+        range_end: range_end.to_owned().into(),
+    }))
+}
+
+fn enable() -> Op {
+    change(Change::Enable(AuthEnableRequest {}))
+}
+
+fn disable() -> Op {
+    change(Change::Disable(AuthDisableRequest {}))
+}
+
+/// Applies a command that a client sent, after it was checked against a revision of the auth data.
+fn send(machine: &mut Machine, user: &str, revision: u64, op: Op) -> Result<Answer, Refusal> {
+    let index = machine.applied().map_or(1, |applied| applied.index + 1);
+    let batch = Batch {
+        format: BATCH_FORMAT,
+        feature_level: FEATURE_LEVEL,
+        leader_time_ms: 0,
+        commands: vec![Command {
+            user: user.to_owned(),
+            auth_revision: revision,
+            op: Some(op),
+            ..Command::default()
+        }],
+    };
+    let entry = Entry {
+        id: LogId { term: 1, index },
+        payload: Payload::Commands(batch.encode_to_vec().into()),
+    };
+    machine.apply(&[entry]).unwrap().answers.remove(0).outcome
+}
+
+fn revision(machine: &Machine) -> u64 {
+    machine.reader().view().auth.revision()
+}
+
+/// `root`; `ann` with the role `team`, which may read and write `a..c`. Rights are enforced.
+pub(crate) fn with_users() -> (Machine, Arc<MemoryEngine>) {
+    let (mut machine, engine) = machine();
+    for op in [
+        add_user("root"),
+        add_user("ann"),
+        add_role("team"),
+        permit("team", Type::Readwrite, "a", "c"),
+        grant("root", "root"),
+        grant("ann", "team"),
+        enable(),
+    ] {
+        apply_one(&mut machine, op).unwrap();
+    }
+    (machine, engine)
+}
+
+#[test]
+fn changes_of_users_and_roles_follow_the_rules_of_etcd() {
+    let (mut machine, _) = machine();
+    let delete_user = |name: &str| {
+        change(Change::DeleteUser(AuthUserDeleteRequest {
+            name: name.to_owned(),
+        }))
+    };
+    let revoke = |name: &str, role: &str| {
+        change(Change::RevokeRole(AuthUserRevokeRoleRequest {
+            name: name.to_owned(),
+            role: role.to_owned(),
+        }))
+    };
+    let delete_role = |role: &str| {
+        change(Change::DeleteRole(AuthRoleDeleteRequest {
+            role: role.to_owned(),
+        }))
+    };
+    let no_permission = change(Change::GrantPermission(AuthRoleGrantPermissionRequest {
+        name: "team".to_owned(),
+        perm: None,
+    }));
+    // Each command with what refuses it, or with how much it raises the revision.
+    let table = [
+        (enable(), Err(Denial::NoRootUser)),
+        (disable(), Ok(0)),
+        (add_user(""), Err(Denial::NoUser)),
+        (add_user("root"), Ok(1)),
+        (add_user("root"), Err(Denial::UserExists)),
+        (enable(), Err(Denial::RootWithoutRole)),
+        (grant("root", "root"), Ok(1)),
+        (grant("root", "root"), Ok(0)),
+        (grant("eve", "root"), Err(Denial::UnknownUser)),
+        (grant("root", "team"), Err(Denial::UnknownRole)),
+        (add_role(""), Err(Denial::NoRole)),
+        (add_role("team"), Ok(1)),
+        (add_role("team"), Err(Denial::RoleExists)),
+        (no_permission, Err(Denial::NoPermission)),
+        (permit("team", Type::Read, "", ""), Err(Denial::BadChange)),
+        (permit("team", Type::Read, "b", "a"), Err(Denial::BadChange)),
+        (
+            permit("none", Type::Read, "a", ""),
+            Err(Denial::UnknownRole),
+        ),
+        (permit("team", Type::Read, "a", "b"), Ok(1)),
+        (permit("team", Type::Read, "a", "c"), Ok(1)),
+        (permit("team", Type::Write, "a", "c"), Ok(1)),
+        (permit("team", Type::Read, "b", "\0"), Ok(1)),
+        (forbid("team", "a", "z"), Err(Denial::PermissionNotGranted)),
+        (forbid("team", "a", "b"), Ok(1)),
+        (add_user("ann"), Ok(1)),
+        (revoke("ann", "team"), Err(Denial::RoleNotGranted)),
+        (grant("ann", "team"), Ok(1)),
+        (enable(), Ok(0)),
+        (enable(), Ok(0)),
+        (delete_user("root"), Err(Denial::BadChange)),
+        (delete_role("root"), Err(Denial::BadChange)),
+        (revoke("root", "root"), Err(Denial::BadChange)),
+        (delete_user("eve"), Err(Denial::UnknownUser)),
+        (delete_role("team"), Ok(1)),
+        (disable(), Ok(1)),
+        (delete_user("root"), Ok(1)),
+    ];
+    assert_eq!(revision(&machine), 1);
+    for (op, expected) in table {
+        let before = revision(&machine);
+        let answer = apply_one(&mut machine, op.clone());
+        let raised = revision(&machine) - before;
+        match expected {
+            Ok(expected) => assert_eq!((answer.is_ok(), raised), (true, expected), "{op:?}"),
+            Err(denial) => {
+                assert_eq!((answer, raised), (Err(denial.into()), 0), "{op:?}");
+            }
+        }
+    }
+    let view = machine.reader().view();
+    assert_eq!(view.auth.users(), ["ann"]);
+    assert!(view.auth.roles().is_empty());
+    let ann = view.auth.user("ann").unwrap();
+    assert!(ann.roles.is_empty(), "its role is gone");
+    assert_eq!(view.revision, 1, "the keys have their own revision");
+}
+
+#[test]
+fn a_permission_for_the_same_range_replaces_the_one_before() {
+    let (mut machine, _) = with_users();
+    for op in [
+        permit("team", Type::Readwrite, "a", "b"),
+        permit("team", Type::Read, "a", "c"),
+        permit("team", Type::Read, "a", "b"),
+    ] {
+        apply_one(&mut machine, op).unwrap();
+    }
+    let permissions = machine.reader().view().auth.permissions("team").unwrap();
+    assert_eq!(permissions.len(), 2);
+    let now = revision(&machine);
+    let refused = send(&mut machine, "ann", now, Op::Put(put("a", "1")));
+    assert_eq!(refused, Err(Denial::Forbidden.into()));
+}
+
+#[test]
+fn a_command_is_refused_if_its_user_lost_the_right_after_it_was_checked() {
+    let (mut machine, _) = with_users();
+    let checked = revision(&machine);
+    let write = || Op::Put(put("a", "1"));
+    assert!(send(&mut machine, "ann", checked, write()).is_ok());
+    apply_one(&mut machine, forbid("team", "a", "c")).unwrap();
+    let late = send(&mut machine, "ann", checked, write());
+    assert_eq!(late, Err(Denial::OldRevision.into()));
+    let now = revision(&machine);
+    let refused = send(&mut machine, "ann", now, write());
+    assert_eq!(refused, Err(Denial::Forbidden.into()));
+    // It was on its way when rights were not enforced yet.
+    let of_nobody = send(&mut machine, "", 1, write());
+    assert_eq!(of_nobody, Err(Denial::NoUser.into()));
+    assert!(apply_one(&mut machine, write()).is_ok(), "the node's own");
+    let compact = Op::Compact(CompactionRequest {
+        revision: 2,
+        physical: false,
+    });
+    let refused = send(&mut machine, "ann", now, compact.clone());
+    assert_eq!(refused, Err(Denial::Forbidden.into()));
+    assert!(send(&mut machine, "root", checked, compact).is_ok());
+}
+
+/// The keys of a lease change without a new revision of the auth data.
+#[test]
+fn a_lease_that_got_a_foreign_key_after_the_check_is_not_ended() {
+    let (mut machine, _) = with_users();
+    let now = revision(&machine);
+    let lease = LeaseGrantRequest { ttl: 60, id: 7 };
+    assert!(send(&mut machine, "ann", now, Op::LeaseGrant(lease)).is_ok());
+    let foreign = PutRequest {
+        lease: 7,
+        ..put("secret", "1")
+    };
+    assert!(send(&mut machine, "root", now, Op::Put(foreign)).is_ok());
+    let revoke = Op::LeaseRevoke(LeaseRevokeRequest { id: 7 });
+    let refused = send(&mut machine, "ann", now, revoke);
+    assert_eq!(refused, Err(Denial::Forbidden.into()));
+    assert!(send(&mut machine, "ann", now, Op::DeleteRange(delete("a", "c"))).is_ok());
+}
+
+#[test]
+fn a_login_needs_the_revision_at_which_the_password_was_checked() {
+    let (mut machine, _) = with_users();
+    let login = || {
+        Op::Login(Login {
+            token: vec![7; 32].into(),
+        })
+    };
+    let now = revision(&machine);
+    assert!(send(&mut machine, "ann", now, login()).is_ok());
+    let old = send(&mut machine, "ann", now - 1, login());
+    assert_eq!(old, Err(Denial::OldRevision.into()));
+    let unknown = send(&mut machine, "eve", now, login());
+    assert_eq!(unknown, Err(Denial::WrongPassword.into()));
+    let without_password = change(Change::AddUser(User {
+        name: "robot".into(),
+        options: Some(UserAddOptions { no_password: true }),
+        ..User::default()
+    }));
+    let password = change(Change::ChangePassword(User {
+        name: "robot".into(),
+        password: "hash".into(),
+        ..User::default()
+    }));
+    let outcome = apply(&mut machine, vec![without_password, password]);
+    let ended = LoginChange::Ended {
+        user: "robot".to_owned(),
+    };
+    assert_eq!(outcome.logins, [ended]);
+    let now = revision(&machine);
+    let robot = send(&mut machine, "robot", now, login());
+    assert_eq!(robot, Err(Denial::WrongPassword.into()));
+    let outcome = apply(&mut machine, vec![disable()]);
+    assert_eq!(outcome.logins, [LoginChange::AllEnded]);
+    let off = send(&mut machine, "ann", now + 1, login());
+    assert_eq!(off, Err(Denial::NotEnabled.into()));
+}
+
+#[test]
+fn users_and_roles_outlive_restarts_and_come_with_an_installed_state() {
+    let (machine, engine) = with_users();
+    let before = machine.reader().view().auth.clone();
+    drop(machine);
+    let machine = Machine::open(engine.clone(), Options::default()).unwrap();
+    assert_eq!(machine.reader().view().auth, before);
+    let (mut other, _) = self::machine();
+    other.install(&*engine).unwrap();
+    assert_eq!(other.reader().view().auth, before);
+    let now = revision(&other);
+    let refused = send(&mut other, "ann", now, Op::Put(put("z", "1")));
+    assert_eq!(refused, Err(Denial::Forbidden.into()));
+}
+
+/// Versions from before users existed could restore a cluster of etcd with its rights, and did not enforce them.
+#[test]
+fn rights_that_old_members_do_not_enforce_are_off_on_all_members() {
+    let (_, engine) = with_users();
+    let mut batch = EngineBatch::default();
+    batch.put(
+        Family::Meta,
+        |out| out.extend_from_slice(layout::META_FORMAT),
+        |out| layout::put_level(out, level::OLDEST),
+    );
+    engine.write(&batch).unwrap();
+    let open = || Machine::open(engine.clone(), Options::default()).unwrap();
+    assert!(!open().reader().view().auth.is_enabled());
+    // This entry raises the level.
+    apply_one(&mut open(), Op::Put(put("a", "1"))).unwrap();
+    let mut machine = open();
+    assert_eq!(machine.level(), FEATURE_LEVEL);
+    assert!(send(&mut machine, "", 1, Op::Put(put("a", "2"))).is_ok());
+    apply_one(&mut machine, enable()).unwrap();
+    assert!(open().reader().view().auth.is_enabled());
+}
