@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdfast_proto::command::command::Op;
 use holdfast_state::StateEngine;
-use holdfast_state::alarm::charge;
+use holdfast_state::cluster::alarms::charge;
 
 use crate::disk_space::{DiskSpace, Level};
 use crate::quota::{Accepted, Quota};

@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use holdfast_state::log::Log;
+use holdfast_state::wal::Log;
 use parking_lot::{Condvar, Mutex};
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 

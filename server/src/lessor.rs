@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use holdfast_proto::command::LeaseExpiry;
 use holdfast_state::Leases;
-use holdfast_state::leases::{LeaseChange, Term};
+use holdfast_state::lease::{LeaseChange, Term};
 use parking_lot::Mutex;
 
 /// Leases that live longer than this have checkpoints, this far apart.

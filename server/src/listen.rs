@@ -27,7 +27,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use holdfast_machinery::access::{CREDENTIAL, User};
+use holdfast_machinery::auth::{CREDENTIAL, User};
 use http::{Request, Response, StatusCode};
 use hyper::rt::Executor;
 use hyper::service::service_fn;
@@ -39,12 +39,11 @@ use tokio::sync::watch;
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 
-pub use self::arriving::{Arriving, Broken};
-pub use self::socket::{Bound, Socket, Speech};
-
 use self::arriving::Budget;
+pub use self::arriving::{Arriving, Broken};
 use self::gather::Gathering;
 use self::places::{Answer, Busy, Place, Places, Usage};
+pub use self::socket::{Bound, Socket, Speech};
 use self::socket::{Listening, Moving, Raw};
 use crate::etcd::Body;
 use crate::login::LastLogin;
@@ -584,10 +583,11 @@ mod tests {
     use std::io::{Read as _, Write as _};
     use std::net::{Ipv4Addr, TcpStream};
 
+    use holdfast_testkit::certificates::Authority;
+
     use super::*;
     use crate::shard::Shards;
     use crate::tls::{Identity, Settings};
-    use holdfast_testkit::certificates::Authority;
 
     /// Tells by the status whether the connection uses TLS.
     struct Teller;

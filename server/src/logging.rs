@@ -271,7 +271,7 @@ where
 /// The level an event is logged at; none if it never is.
 fn level_of(metadata: &Metadata<'_>) -> Option<Level> {
     let crate_name = metadata.target().split("::").next().unwrap_or_default();
-    let is_own = matches!(crate_name, "server" | "store" | "proto" | "holdfast");
+    let is_own = crate_name.starts_with("holdfast");
     match *metadata.level() {
         level if is_own => Some(level.min(Level::DEBUG)),
         level @ (Level::ERROR | Level::WARN) => Some(level),
@@ -528,7 +528,7 @@ mod tests {
 
     #[test]
     fn an_error_is_printed_with_its_causes() {
-        let error = holdfast_state::log::LogError::Io {
+        let error = holdfast_state::wal::LogError::Io {
             doing: "read",
             file: "wal/1.log".to_owned(),
             source: io::ErrorKind::PermissionDenied.into(),

@@ -9,7 +9,7 @@ mod timed;
 
 use std::time::Duration;
 
-use holdfast_machinery::access::Action;
+use holdfast_machinery::auth::Action;
 use holdfast_state::Operations;
 use parking_lot::Mutex;
 use prometheus::core::Collector;
@@ -18,11 +18,10 @@ use prometheus::{
     Registry, TextEncoder,
 };
 
-use crate::config::{ETCD_CLUSTER_VERSION, ETCD_VERSION, HOLDFAST_VERSION};
-use crate::etcd::Rpc;
-
 pub use self::grpc::{GrpcCall, GrpcMethod};
 pub use self::timed::{AnyOpen, Closed, TimedEngine, timed_log};
+use crate::config::{ETCD_CLUSTER_VERSION, ETCD_VERSION, HOLDFAST_VERSION};
+use crate::etcd::Rpc;
 
 /// The content type of [`Metrics::render`].
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";

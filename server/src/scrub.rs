@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use holdfast_state::StateEngine;
 use holdfast_state::engine::VerifyFrom;
-use holdfast_state::log::{Log, LogPlace};
+use holdfast_state::wal::{Log, LogPlace};
 use parking_lot::{Condvar, Mutex};
 
 use crate::exec::{Clock, Work};

@@ -23,9 +23,13 @@ use std::time::{Duration, Instant};
 
 use holdfast_proto::etcd::etcdserverpb::Member;
 use holdfast_state::engine::memory::MemoryEngine;
-use holdfast_state::log::{Log, LogError, LogOptions};
+use holdfast_state::wal::{Log, LogError, LogOptions};
 use holdfast_state::{Machine, StateEngine, StoreError};
 
+use self::home::Home;
+use self::peers::Peers;
+pub(crate) use self::peers::{Founding, bootstrap};
+pub use self::process::run;
 use crate::admission::Admission;
 use crate::api_marker::{self, Enforcement};
 use crate::channel::Dialer;
@@ -47,11 +51,6 @@ use crate::shard::Shards;
 use crate::sync_pace::SyncPace;
 use crate::tls::Tls;
 use crate::{etcd, raft, watch};
-
-use self::home::Home;
-use self::peers::Peers;
-pub(crate) use self::peers::{Founding, bootstrap};
-pub use self::process::run;
 
 /// How long connections may take to finish when the node stops.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -372,7 +371,7 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
     }
     if !config.listen_api_urls.is_empty() {
         // Read the schemas here, and not on a thread that serves connections.
-        holdfast_machinery::kind::Kinds::builtin();
+        holdfast_machinery::scheme::kind::Kinds::builtin();
         shards.handles()[0].spawn(resource::look_after(api.clone()));
     }
     let http_only = Arc::new(HttpOnly(service.clone()));

@@ -16,9 +16,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
-use holdfast_proto::command::{Batch, command::Op};
+use holdfast_proto::command::Batch;
+use holdfast_proto::command::command::Op;
 use holdfast_state::fs::RealFs;
-use holdfast_state::log::dump::{Content, EntryKind};
+use holdfast_state::wal::dump::{Content, EntryKind};
 use prost::Message;
 use rand::SeedableRng;
 use rand::seq::SliceRandom;
@@ -148,7 +149,7 @@ async fn run_once(
 /// `None` if the log does not go back to the first entry.
 fn export_log(data_dir: &Path, folder: &Path) -> anyhow::Result<Option<PathBuf>> {
     let mut entries: BTreeMap<u64, Option<Bytes>> = BTreeMap::new();
-    for item in holdfast_state::log::dump::read(&RealFs::new(data_dir.join("member/wal")))? {
+    for item in holdfast_state::wal::dump::read(&RealFs::new(data_dir.join("member/wal")))? {
         if let Content::Entry { id, kind, payload } = item.content {
             // An entry replaces the one with its index and all later ones.
             entries.split_off(&id.index);

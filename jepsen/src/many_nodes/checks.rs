@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
 
-use holdfast_state::log::Log;
+use holdfast_state::wal::Log;
 use holdfast_state::{LogId, Payload, Reader};
 
 use crate::ledger::Violation;

@@ -9,7 +9,7 @@ use holdfast_server::peer::Inbound;
 use holdfast_server::peer::greeting::{Greeter, Starts};
 use holdfast_server::peer::memory::Memory;
 use holdfast_server::raft::Beginning;
-use holdfast_state::level;
+use holdfast_state::types::feature_level;
 use parking_lot::Mutex;
 use rand::{Rng, RngExt};
 
@@ -120,7 +120,7 @@ impl World {
         let place = &mut self.places[place];
         place.boots += 1;
         if self.is_upgraded && place.boots == 2 {
-            place.newest_level = level::NEXT;
+            place.newest_level = feature_level::NEXT;
             self.coverage.upgrades += 1;
         }
         let boot = Arc::new(Mutex::new(Boot::default()));

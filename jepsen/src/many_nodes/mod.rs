@@ -55,7 +55,7 @@ use holdfast_server::node::Node;
 use holdfast_state::Reader;
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::fs::SimFs;
-use holdfast_state::log::Log;
+use holdfast_state::wal::Log;
 use parking_lot::Mutex;
 use rand::{Rng, RngExt};
 

@@ -23,7 +23,7 @@ use holdfast_server::peer::greeting::{Greeter, Starts};
 use holdfast_server::peer::memory::Memory;
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::fs::SimFs;
-use holdfast_state::log::Log;
+use holdfast_state::wal::Log;
 use holdfast_state::{Machine, StateEngine, StoreError};
 use parking_lot::Mutex;
 use rand::{Rng, RngExt};

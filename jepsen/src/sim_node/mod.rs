@@ -16,7 +16,7 @@ use holdfast_server::raft::{self, Beginning, NodeOptions, StartError};
 use holdfast_server::watch::{self, Hub};
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::fs::WalFs;
-use holdfast_state::log::{Log, LogError, LogOptions, Recovered};
+use holdfast_state::wal::{Log, LogError, LogOptions, Recovered};
 use holdfast_state::{Machine, Reader, StateEngine, StoreError};
 use parking_lot::Mutex;
 use rand::RngExt;

@@ -7,7 +7,7 @@ use serde::Serialize;
 use sha2::Digest as _;
 
 use crate::json::{Value, json};
-use crate::kind::{Kind, Kinds, Subresource};
+use crate::scheme::kind::{Kind, Kinds, Subresource};
 
 /// `APIGroupDiscoveryList` of the core (for `/api`) or of all other groups (for `/apis`). It may list thousands of kinds, so it
 /// is written as JSON at once, without a tree.

@@ -4,26 +4,18 @@
 //! files in `data/`. The command `import` makes some of them from files that upstream publishes. Nothing here knows
 //! HTTP or the store.
 
-pub mod access;
 pub mod admission;
-mod amounts;
-pub mod by_name;
+pub mod apiextensions;
+pub mod auth;
 pub mod cel;
-pub mod convert;
-pub mod custom;
-pub mod decode;
-pub mod defaults;
 pub mod discovery;
-pub mod encode;
+pub mod fieldmanager;
 pub mod json;
-pub mod kind;
+pub mod meta;
 pub mod openapi;
-pub mod owned;
 pub mod patch;
-pub mod quantity;
-pub mod schema;
-pub mod selector;
-pub mod status;
-pub mod table;
-pub mod time;
-pub mod validate;
+pub mod printers;
+pub mod resource;
+pub mod scheme;
+pub mod serializer;
+pub mod validation;

@@ -154,7 +154,7 @@ fn disabled(values: &Values) -> Result<Vec<Plugin>, ConfigError> {
 /// The flags `--oidc-*`, as one entry of `--authentication-config`.
 fn oidc(
     values: &Values,
-) -> Result<Option<holdfast_machinery::access::claims::Settings>, ConfigError> {
+) -> Result<Option<holdfast_machinery::auth::claims::Settings>, ConfigError> {
     let (url, client) = (
         values.text("oidc-issuer-url"),
         values.text("oidc-client-id"),

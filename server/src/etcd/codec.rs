@@ -523,12 +523,11 @@ fn put_varint(buffer: &mut BytesMut, mut value: u64) {
 mod tests {
     use std::collections::VecDeque;
 
-    use holdfast_proto::etcd::etcdserverpb::{RangeResponse, RangeStreamResponse};
-    use holdfast_state::record::Fields;
-    use tonic::Code;
-
     use futures_util::stream;
+    use holdfast_proto::etcd::etcdserverpb::{RangeResponse, RangeStreamResponse};
+    use holdfast_state::types::record::Fields;
     use http_body::Body as _;
+    use tonic::Code;
 
     use super::*;
     use crate::etcd::Rpc;

@@ -7,8 +7,8 @@ use std::borrow::Cow;
 use std::convert::Infallible;
 use std::fmt::Write as _;
 
-use holdfast_state::answer::Refusal;
 use holdfast_state::auth::Denial;
+use holdfast_state::types::response::Refusal;
 use http::HeaderValue;
 use tonic::Code;
 

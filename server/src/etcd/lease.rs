@@ -15,15 +15,14 @@ use holdfast_proto::etcd::etcdserverpb::{
 };
 use holdfast_state::Answer;
 use holdfast_state::auth::Asked;
-use holdfast_state::leases::MAX_TTL;
+use holdfast_state::lease::MAX_TTL;
 use prost::Message as _;
 
 use super::codec::{self, Inbound};
 use super::error::{self, Status};
 use super::guard::Guard;
-use super::kv;
 use super::messages::Messages;
-use super::{Context, Outcome, Rpc, Service};
+use super::{Context, Outcome, Rpc, Service, kv};
 use crate::listen::Peer;
 use crate::login::Caller;
 use crate::metrics::GrpcMethod;

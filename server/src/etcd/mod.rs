@@ -38,28 +38,25 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+pub use codec::Body;
+use codec::Pieces;
+use defragment::Defragments;
+use ending::{Cuts, Ending};
+pub use error::Status;
+pub(crate) use frames::Frames;
 use futures_util::{Stream, TryStreamExt as _};
-use holdfast_machinery::access::MASTERS;
+use guard::{Guard, Privilege};
+use holdfast_machinery::auth::MASTERS;
 use holdfast_proto::etcd::etcdserverpb::Member;
 use holdfast_state::auth::Asked;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Method as HttpMethod, Request, Response, Version};
+use offload::Offload;
 use prost::Message;
+pub use rpcs::{Rpc, Rule};
 use tokio::sync::Semaphore;
 use tokio::sync::watch::Receiver;
 use tonic::Code;
-
-pub use codec::Body;
-pub use error::Status;
-pub use rpcs::{Rpc, Rule};
-
-pub(crate) use frames::Frames;
-
-use codec::Pieces;
-use defragment::Defragments;
-use ending::{Cuts, Ending};
-use guard::{Guard, Privilege};
-use offload::Offload;
 use unread::ListMemory;
 
 use crate::api_marker::Enforcement;

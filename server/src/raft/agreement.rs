@@ -18,7 +18,7 @@
 //! at. Once a later entry was applied, the log had been purged up to the mark: if it ends before the mark now, it was
 //! lost.
 
-use holdfast_state::log::Log;
+use holdfast_state::wal::Log;
 use holdfast_state::{LogId, Machine, snapshot};
 
 use super::error::StartError;
@@ -124,7 +124,7 @@ mod tests {
     use holdfast_state::engine::StateEngine as _;
     use holdfast_state::engine::memory::MemoryEngine;
     use holdfast_state::fs::SimFs;
-    use holdfast_state::log::{LogOptions, Worker};
+    use holdfast_state::wal::{LogOptions, Worker};
     use holdfast_state::{Entry, Options, Payload, Vote};
 
     use super::*;
@@ -156,7 +156,7 @@ mod tests {
         (disk, log, worker)
     }
 
-    fn open(disk: &SimFs) -> (Log, Worker, holdfast_state::log::Recovered) {
+    fn open(disk: &SimFs) -> (Log, Worker, holdfast_state::wal::Recovered) {
         Log::open(Arc::new(disk.clone()), LogOptions::new(1, 1)).unwrap()
     }
 

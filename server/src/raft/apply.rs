@@ -5,7 +5,7 @@
 use std::io;
 use std::sync::Arc;
 
-use holdfast_state::leases::LeaseChange;
+use holdfast_state::lease::LeaseChange;
 use holdfast_state::snapshot::Received;
 use holdfast_state::{Auth, Entry, Machine, SnapshotName, StateEngine, StoreError};
 use tokio::sync::oneshot;

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use holdfast_state::Members;
-use holdfast_state::log::Log;
+use holdfast_state::wal::Log;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{AsyncRuntime, Instant as _, ServerState};
 use parking_lot::Mutex;

@@ -3,7 +3,7 @@
 use std::io;
 
 use holdfast_state::StoreError;
-use holdfast_state::log::LogError;
+use holdfast_state::wal::LogError;
 
 use crate::node::CallError;
 use crate::peer::memory::REPLACE;

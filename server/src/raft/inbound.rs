@@ -12,10 +12,9 @@ use holdfast_proto::peer::{
     ReadIndexRequest, Remembered, SnapshotReply, SnapshotRequest, TransferLeaderReply,
     TransferLeaderRequest, Vote, VoteReply, VoteRequest,
 };
+use holdfast_state::wal::Log;
 use openraft::raft::StreamAppendError;
 use openraft::{AsyncRuntime, ReadPolicy};
-
-use holdfast_state::log::Log;
 use tokio::sync::mpsc;
 
 use super::take_snapshot::Incoming;

@@ -5,7 +5,8 @@
 
 use holdfast_proto::command::command::Op;
 use holdfast_proto::peer::ForwardRequest;
-use holdfast_state::{FEATURE_LEVEL, level};
+use holdfast_state::FEATURE_LEVEL;
+use holdfast_state::types::feature_level;
 use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::WatchReceiver;
 
@@ -56,8 +57,8 @@ pub(crate) fn check(core: &Core, op: &mut Op) -> Result<(), CallError> {
     {
         *op = Op::NextPut(std::mem::take(put));
     }
-    match level::of(Some(&*op)) {
-        Some(level::OLDEST) => Ok(()),
+    match feature_level::of(Some(&*op)) {
+        Some(feature_level::OLDEST) => Ok(()),
         Some(needed) if needed <= core.level() => Ok(()),
         _ => Err(CallError::NotKnownToAll),
     }

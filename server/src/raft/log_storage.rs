@@ -5,9 +5,8 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
-use futures_util::Stream;
-use futures_util::stream;
-use holdfast_state::log::Log;
+use futures_util::{Stream, stream};
+use holdfast_state::wal::Log;
 use holdfast_state::{Entry, mutant};
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
 use openraft::type_config::alias::{LogIdOf, VoteOf};
@@ -44,7 +43,7 @@ impl LogStorage {
     /// Hands a change to the log and waits until it is on disk.
     pub(super) async fn durably(
         &self,
-        change: impl FnOnce(&Log, holdfast_state::log::Done),
+        change: impl FnOnce(&Log, holdfast_state::wal::Done),
     ) -> Result<(), io::Error> {
         let (done, synced) = oneshot::channel();
         // A closed channel means that openraft gave up waiting; there is nobody to tell.
@@ -55,7 +54,7 @@ impl LogStorage {
     }
 }
 
-fn damaged(error: holdfast_state::log::LogError) -> io::Error {
+fn damaged(error: holdfast_state::wal::LogError) -> io::Error {
     io::Error::other(error)
 }
 
@@ -119,7 +118,7 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogReader {
         let entries = match self.log.entries(start..end, READ_BYTES) {
             // Only replication reads here. A task that openraft has replaced or is closing may still ask for entries that
             // were purged or truncated since. An error would stop this member; without entries it sends a heartbeat.
-            Err(holdfast_state::log::LogError::Absent { .. }) => Vec::new(),
+            Err(holdfast_state::wal::LogError::Absent { .. }) => Vec::new(),
             entries => entries.map_err(damaged)?,
         };
         Ok(entries.into_iter().map(raft_entry).collect())
@@ -243,7 +242,7 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStorage {
 mod tests {
     use futures_util::FutureExt as _;
     use holdfast_state::fs::SimFs;
-    use holdfast_state::log::{LogOptions, Worker};
+    use holdfast_state::wal::{LogOptions, Worker};
     use holdfast_state::{LogId, Payload, StoredMembership};
     use openraft::impls::TokioRuntime;
     use openraft::type_config::TypeConfigExt as _;

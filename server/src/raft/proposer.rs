@@ -158,9 +158,9 @@ impl Proposals {
             let commands = std::mem::take(&mut batch.commands);
             let is_understood = batch == Batch::default()
                 && commands.len() == count
-                && commands
-                    .iter()
-                    .all(|one| holdfast_state::level::is_known(one.op.as_ref(), level));
+                && commands.iter().all(|one| {
+                    holdfast_state::types::feature_level::is_known(one.op.as_ref(), level)
+                });
             is_understood.then_some(commands)
         });
         let Some(commands) = understood else {

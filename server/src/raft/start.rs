@@ -7,9 +7,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use holdfast_state::log::{Log, Worker};
-use holdfast_state::mutant;
-use holdfast_state::{LogId, Machine, Members};
+use holdfast_state::wal::{Log, Worker};
+use holdfast_state::{LogId, Machine, Members, mutant};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{InitializeError, RaftError};
 use openraft::{AsyncRuntime, SnapshotPolicy};

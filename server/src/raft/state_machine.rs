@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use futures_util::{Stream, TryStreamExt};
-use holdfast_state::log::Log;
 use holdfast_state::snapshot::{Checkpoint, Received};
+use holdfast_state::wal::Log;
 use holdfast_state::{Entry, Payload, SnapshotName, StateEngine, StoreError};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::fs::RealFs;
-use holdfast_state::log::{Log, LogOptions};
+use holdfast_state::wal::{Log, LogOptions};
 use holdfast_state::{Machine, Options, StateEngine};
 use openraft::StorageError;
 use openraft::impls::TokioRuntime;

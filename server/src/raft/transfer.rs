@@ -7,13 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream;
-use holdfast_proto::command::{Batch, Command, command::Op};
+use holdfast_proto::command::command::Op;
+use holdfast_proto::command::{Batch, Command};
 use holdfast_proto::etcd::etcdserverpb::{PutRequest, RangeRequest};
 use holdfast_state::engine::place::Place;
 use holdfast_state::engine::rocks::{RocksEngine, RocksOptions};
 use holdfast_state::fs::RealFs;
-use holdfast_state::log::{Log, LogOptions};
 use holdfast_state::snapshot::Checkpoint;
+use holdfast_state::wal::{Log, LogOptions};
 use holdfast_state::{BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Machine, Options, Payload};
 use openraft::RaftSnapshotBuilder;
 use openraft::impls::TokioRuntime;

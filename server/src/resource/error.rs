@@ -1,6 +1,6 @@
 //! Turns errors of the node and the store into Kubernetes' errors. This is the only place that does.
 
-use holdfast_machinery::status::{Reason, Status};
+use holdfast_machinery::meta::status::{Reason, Status};
 use holdfast_state::Refusal;
 
 use crate::node::CallError;

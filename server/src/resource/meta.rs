@@ -1,10 +1,10 @@
 //! Metadata of objects: what the server writes into it.
 
-use holdfast_machinery::defaults::objects_in;
 use holdfast_machinery::json::{Map, Text, Value, json};
-use holdfast_machinery::kind::Kind;
-use holdfast_machinery::status::{About, FieldError, Status};
-pub(crate) use holdfast_machinery::time::timestamp;
+use holdfast_machinery::meta::status::{About, FieldError, Status};
+pub(crate) use holdfast_machinery::meta::time::timestamp;
+use holdfast_machinery::scheme::defaulting::objects_in;
+use holdfast_machinery::scheme::kind::Kind;
 
 /// Letters of generated names: no vowels, so that no words come out.
 const LETTERS: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";

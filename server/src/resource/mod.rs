@@ -31,22 +31,21 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_machinery::kind::{Kind, Kinds};
+use holdfast_machinery::scheme::kind::{Kind, Kinds};
 use rustix::fs::{FileType, Mode, fchmod, fstat};
-
-pub use self::door::Door;
-pub(crate) use self::keeper::run as look_after;
-pub use self::pki::Pki;
-pub use self::strategy::Network;
 
 use self::access::Access;
 use self::access::fairness::Fairness;
+pub use self::door::Door;
 use self::door::{Furnished, LARGE_AT_ONCE, unknown};
 use self::face::Face;
+pub(crate) use self::keeper::run as look_after;
 use self::live::{Live, LiveRights};
 use self::objects::Registry;
 use self::objects::budget::DecodeBudget;
+pub use self::pki::Pki;
 use self::read::feed::Feeds;
+pub use self::strategy::Network;
 use crate::channel::Dialer;
 use crate::etcd::offload::Offload;
 use crate::node::Node;

@@ -4,15 +4,13 @@
 //! To reach all members of a cluster with one `admin.kubeconfig`, they must share the folder, or copies of `ca.crt` and
 //! `ca.key`. Missing files are created.
 
-use std::fs;
-use std::io;
-use std::iter;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::{fs, io, iter};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use holdfast_machinery::access::MASTERS;
+use holdfast_machinery::auth::MASTERS;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, SanType,

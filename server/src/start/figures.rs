@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use holdfast_proto::etcd::etcdserverpb::AlarmType;
 use holdfast_state::Alarms;
-use holdfast_state::log::Log;
+use holdfast_state::wal::Log;
 use prometheus::IntGaugeVec;
 
 use crate::config::Config;

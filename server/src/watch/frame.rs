@@ -6,8 +6,7 @@
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes};
-use holdfast_state::mutant;
-use holdfast_state::{Change, ChangeSet, Reader, Record, StoreError};
+use holdfast_state::{Change, ChangeSet, Reader, Record, StoreError, mutant};
 use prost::encoding::{encode_varint, encoded_len_varint};
 use smallvec::{SmallVec, smallvec};
 
@@ -373,7 +372,7 @@ fn encode(change: &Change, previous: Option<&Record>) -> Bytes {
 mod tests {
     use holdfast_proto::etcd::etcdserverpb::WatchResponse;
     use holdfast_proto::etcd::mvccpb::Event;
-    use holdfast_state::record::Fields;
+    use holdfast_state::types::record::Fields;
     use prost::Message;
 
     use super::*;

@@ -1,6 +1,6 @@
 //! Answers in protobuf say the same as those in JSON. What their bytes are for a given JSON is tested where they are made.
 
-use holdfast_machinery::encode::protobuf::{Typed, Writer};
+use holdfast_machinery::serializer::encode::protobuf::{Typed, Writer};
 use serde_json::{Value, json};
 
 use super::manifests::Manifest;
@@ -43,7 +43,7 @@ fn event(what: &str, object: &Value) -> Vec<u8> {
     let (mut encoded, mut out) = (Vec::new(), Vec::new());
     let mut writer = Writer::default();
     writer.object(of, json.as_bytes(), &mut encoded).unwrap();
-    holdfast_machinery::encode::protobuf::event(what, &encoded, &mut out);
+    holdfast_machinery::serializer::encode::protobuf::event(what, &encoded, &mut out);
     out.split_off(4)
 }
 

@@ -3,13 +3,14 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use holdfast_machinery::decode::{Media, conform, decode};
-use holdfast_machinery::encode::protobuf::{Typed, Writer};
 use holdfast_machinery::json::{Map, Value, json};
 use holdfast_machinery::patch::{self, PatchType};
-use holdfast_machinery::schema::Schemas;
-use holdfast_machinery::table::{self, Include};
-use holdfast_machinery::{convert, defaults, validate};
+use holdfast_machinery::printers::Include;
+use holdfast_machinery::scheme::schema::Schemas;
+use holdfast_machinery::scheme::{conversion, defaulting};
+use holdfast_machinery::serializer::decode::{Media, conform, decode};
+use holdfast_machinery::serializer::encode::protobuf::{Typed, Writer};
+use holdfast_machinery::{printers, validation};
 
 use crate::manifests::Manifest;
 use crate::mutate::{self, FORMATS, Format, Random, mutated};
@@ -73,9 +74,9 @@ fn passes(manifest: &Manifest, format: Format, body: &[u8]) -> bool {
         return false;
     }
     prepare(manifest, &mut object);
-    defaults::fill(kind, &mut object);
-    defaults::prepare_create(kind, &mut object);
-    let _ = table::table_of_one(
+    defaulting::fill(kind, &mut object);
+    defaulting::prepare_create(kind, &mut object);
+    let _ = printers::table_of_one(
         kind,
         &object,
         Include::Object,
@@ -83,7 +84,7 @@ fn passes(manifest: &Manifest, format: Format, body: &[u8]) -> bool {
         json!({}),
         1_767_323_045,
     );
-    if !validate::created(kind, &object).is_empty() {
+    if !validation::created(kind, &object).is_empty() {
         return false;
     }
     // It is read again as it was written, in all ways in which that is done.
@@ -114,16 +115,16 @@ fn passes(manifest: &Manifest, format: Format, body: &[u8]) -> bool {
     };
     assert_eq!(said(&typed.value), said(&object), "read from protobuf");
     let mut filled = object.clone();
-    defaults::fill(kind, &mut filled);
-    defaults::prepare_update(kind, &mut filled, &object);
+    defaulting::fill(kind, &mut filled);
+    defaulting::prepare_update(kind, &mut filled, &object);
     assert_eq!(filled, object, "filled again");
     // Some kinds are updated only by who says which version was read.
     filled["metadata"]["resourceVersion"] = json!("1");
-    let errors = validate::updated(kind, &filled, &filled, "");
+    let errors = validation::updated(kind, &filled, &filled, "");
     assert!(errors.is_empty(), "updated with itself: {errors:?}");
     let mut stored = object.clone();
-    convert::to_stored(kind, &mut stored);
-    convert::to_served(kind, &mut stored);
+    conversion::to_stored(kind, &mut stored);
+    conversion::to_served(kind, &mut stored);
     assert_eq!(stored, object, "stored and served");
     true
 }
@@ -155,9 +156,9 @@ fn patches(random: &mut Random, manifest: &Manifest) -> bool {
     let mut object = conforming.value;
     prepare(manifest, &mut old);
     prepare(manifest, &mut object);
-    defaults::fill(manifest.kind, &mut object);
-    defaults::prepare_update(manifest.kind, &mut object, &old);
-    validate::updated(manifest.kind, &object, &old, "").is_empty()
+    defaulting::fill(manifest.kind, &mut object);
+    defaulting::prepare_update(manifest.kind, &mut object, &old);
+    validation::updated(manifest.kind, &object, &old, "").is_empty()
 }
 
 #[test]

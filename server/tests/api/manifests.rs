@@ -1,8 +1,8 @@
 //! Manifests in the style of public examples, and where their objects go.
 
-use holdfast_machinery::decode::{Media, decode};
-use holdfast_machinery::kind::{Kind, Kinds};
-use holdfast_machinery::schema::Schemas;
+use holdfast_machinery::scheme::kind::{Kind, Kinds};
+use holdfast_machinery::scheme::schema::Schemas;
+use holdfast_machinery::serializer::decode::{Media, decode};
 use serde_json::Value;
 
 const FILES: [&str; 6] = [

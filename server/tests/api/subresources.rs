@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_machinery::kind::Kinds;
+use holdfast_machinery::scheme::kind::Kinds;
 use serde_json::{Value, json};
 
 use crate::manifests::Manifest;
@@ -79,7 +79,7 @@ fn every_subresource_changes_only_its_own_fields() {
         paths.push(format!("{collection}/{}", name.as_str().unwrap()));
     }
     // Subresources of another kind, such as `scale`, cannot carry the object's fields.
-    let writable = |kind: &holdfast_machinery::kind::Kind| -> Vec<String> {
+    let writable = |kind: &holdfast_machinery::scheme::kind::Kind| -> Vec<String> {
         let all = kind.subresources.iter();
         let same_kind =
             all.filter(|one| one.kind.is_none() && one.verbs.iter().any(|verb| verb == "update"));

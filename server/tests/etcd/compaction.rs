@@ -8,12 +8,9 @@ use holdfast_client::{Client, Keys};
 use holdfast_proto::etcd::etcdserverpb::{CompactionRequest, RangeRequest};
 use holdfast_state::engine::rocks::{RocksEngine, RocksOptions};
 use holdfast_state::engine::{Family, StateEngine, Step};
-use holdfast_state::{layout, snapshot};
+use holdfast_state::{schema, snapshot};
+use holdfast_testkit::{Node, eventually, eventually_async, http};
 use tonic::{Code, Request};
-
-use holdfast_testkit::eventually;
-use holdfast_testkit::eventually_async;
-use holdfast_testkit::{Node, http};
 
 async fn connect(node: &Node) -> Client {
     holdfast_client::raw::connect(format!("http://{}", node.endpoint))
@@ -54,15 +51,15 @@ fn disk(data: &Path, before: i64) -> Disk {
     let (mut tombstones, mut changes) = (0, 0);
     engine
         .scan(Family::Kv, &[], None, &mut |key, value, _| {
-            let revision = layout::split_kv_key(key).unwrap().mod_revision;
-            let is_delete = layout::kv_op(value).unwrap() == layout::Op::Delete;
+            let revision = schema::split_kv_key(key).unwrap().mod_revision;
+            let is_delete = schema::kv_op(value).unwrap() == schema::Op::Delete;
             tombstones += usize::from(is_delete && revision < before);
             Step::Next
         })
         .unwrap();
     engine
         .scan(Family::Log, &[], None, &mut |key, _, _| {
-            changes += usize::from(layout::log_key(key).unwrap().0 < before);
+            changes += usize::from(schema::log_key(key).unwrap().0 < before);
             Step::Next
         })
         .unwrap();

@@ -7,16 +7,15 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use holdfast_state::bolt::read::Database;
+use holdfast_state::backup::bolt::read::Database;
+use holdfast_testkit::http::{Answer, call, chunk, get, head, open, post};
+use holdfast_testkit::real::Etcd;
+use holdfast_testkit::{Node, free_port};
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
-
-use holdfast_testkit::http::{Answer, call, chunk, get, head, open, post};
-use holdfast_testkit::real::Etcd;
-use holdfast_testkit::{Node, free_port};
 
 fn start(flags: &[&str]) -> (tempfile::TempDir, Node) {
     let folder = tempfile::tempdir().unwrap();

@@ -2,6 +2,6 @@
 //!
 //! The caller looks up other objects of the namespace, such as quotas. This module only knows what they mean.
 
-pub mod limits;
-pub mod quota;
-pub mod warnings;
+pub mod limitranger;
+pub mod noderestriction;
+pub mod resourcequota;

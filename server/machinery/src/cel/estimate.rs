@@ -2,10 +2,10 @@
 //! where upstream is too hopeful. `run` does not rely on it.
 
 use super::Variable;
-use super::declared::{Declared, KEY, Shape, unescaped};
-use super::parse::RESERVED;
-use super::price::{LIST, MAP, Price};
-use super::syntax::{Expr, Literal, Node, Selection};
+use super::ast::{Expr, Literal, Node, Selection};
+use super::cost::{LIST, MAP, Price};
+use super::decl_type::{Declared, KEY, Shape, unescaped};
+use super::parser::RESERVED;
 use super::types::Type;
 
 /// How many characters, bytes, items or entries a value can have.

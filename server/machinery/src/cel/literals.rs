@@ -1,9 +1,9 @@
 //! Finds literals that cannot work: times, patterns, texts for `format`, and lists or maps of mixed types.
 
-use super::check::mismatch;
-use super::library::{printing, times};
-use super::syntax::{Expr, Issue, Literal, Node};
-use crate::custom::definition::pattern;
+use super::ast::{Expr, Issue, Literal, Node};
+use super::checker::mismatch;
+use super::library::{format, time};
+use crate::apiextensions::crd::pattern;
 
 pub(super) fn check(tree: &Expr) -> Result<(), Vec<Issue>> {
     let mut issues = Vec::new();
@@ -27,15 +27,15 @@ fn visit(tree: &Expr, may_mix: bool, issues: &mut Vec<Issue>) {
             issues.extend(mixed(parts.clone().step_by(2).map(|key| (key, &false))));
             issues.extend(mixed(parts.skip(1).step_by(2).zip(optional)));
         }
-        Node::Call { .. } if name == "format" => issues.extend(printing::check(tree).err()),
+        Node::Call { .. } if name == "format" => issues.extend(format::check(tree).err()),
         Node::Call { has_target, .. } => {
             let Some(argument) = tree.parts.get(usize::from(*has_target)) else {
                 return;
             };
             let is_wrong = match (name, argument.literal()) {
-                ("duration", Some(Literal::Text(text))) => times::duration(text).is_none(),
-                ("timestamp", Some(Literal::Text(text))) => times::Time::read(text).is_err(),
-                ("timestamp", Some(Literal::Int(seconds))) => times::Time::at(*seconds).is_err(),
+                ("duration", Some(Literal::Text(text))) => time::duration(text).is_none(),
+                ("timestamp", Some(Literal::Text(text))) => time::Time::read(text).is_err(),
+                ("timestamp", Some(Literal::Int(seconds))) => time::Time::at(*seconds).is_err(),
                 ("matches", Some(Literal::Text(text))) => pattern::fault(text).is_some(),
                 _ => false,
             };

@@ -1,6 +1,6 @@
 //! Expands macros such as `all` and `map` into loops. They become what they become in cel-go, since costs depend on that.
 
-use super::syntax::{Expr, Issue, Literal, Node, RESULT, Selection};
+use super::ast::{Expr, Issue, Literal, Node, RESULT, Selection};
 
 /// A call, or what it stands for if it is a macro.
 pub(super) fn expand(

@@ -5,30 +5,29 @@
 //! A `value` borrows from the JSON tree that it is about, and reads it as `declared`. `library` has all functions, each
 //! with its `price`.
 
-mod check;
-mod declared;
+mod ast;
+mod checker;
+mod cost;
+mod decl_type;
 mod estimate;
+mod interpreter;
+mod lexer;
 mod library;
 mod literals;
 mod macros;
-mod parse;
+mod parser;
 mod plan;
-mod price;
-mod run;
-mod scan;
-mod syntax;
 mod types;
 mod value;
 
 use std::sync::Arc;
 
-pub use self::declared::Declared;
-pub use self::run::{Budget, Fault};
+use ast::Issue;
+pub use decl_type::Declared;
+pub use interpreter::{Budget, Fault};
+pub(crate) use library::time::duration_in_words;
+
 pub use self::types::Type;
-
-pub(crate) use self::library::times::duration_in_words;
-
-use self::syntax::Issue;
 use crate::json::Value;
 
 /// A name that an expression may use.
@@ -75,9 +74,9 @@ impl Program {
         variables: &[Variable<'_>],
         is_stored: bool,
     ) -> Result<Self, Refusal> {
-        let refuse = |issues: Vec<Issue>| Refusal::Compilation(syntax::report(text, issues));
-        let mut tree = parse::parse(text).map_err(|issue| refuse(vec![issue]))?;
-        let used = check::check(&mut tree, variables, is_stored).map_err(refuse)?;
+        let refuse = |issues: Vec<Issue>| Refusal::Compilation(ast::report(text, issues));
+        let mut tree = parser::parse(text).map_err(|issue| refuse(vec![issue]))?;
+        let used = checker::check(&mut tree, variables, is_stored).map_err(refuse)?;
         literals::check(&tree).map_err(refuse)?;
         let (plan, patterns) = plan::plan(&tree).map_err(Refusal::Instantiation)?;
         Ok(Self {
@@ -107,6 +106,6 @@ impl Program {
     ///
     /// If the expression fails, or costs too much.
     pub fn run(&self, values: &[Option<&Value>], budget: &mut Budget) -> Result<Value, Fault> {
-        run::run(&self.plan, &self.variables, values, budget)
+        interpreter::run(&self.plan, &self.variables, values, budget)
     }
 }

@@ -1,11 +1,12 @@
 //! Makes of a checked tree what is run: rows of selections become one step, and what is constant is marked as free.
 
+use super::ast::{Expr, Literal, Node, Selection};
+use super::cost::{LIST, MAP, Price};
+use super::interpreter;
+use super::interpreter::Budget;
 use super::library::Function;
-use super::price::{LIST, MAP, Price};
-use super::run::{self, Budget};
-use super::syntax::{Expr, Literal, Node, Selection};
-use crate::custom::definition::pattern;
-use crate::custom::{MOST_PATTERN_SIZE, Pattern};
+use crate::apiextensions::crd::pattern;
+use crate::apiextensions::{MOST_PATTERN_SIZE, Pattern};
 
 /// Upstream computes these beforehand if their argument is constant.
 const CONVERSIONS: [&str; 10] = [
@@ -184,7 +185,7 @@ impl Planner {
             (_, name @ ("or" | "orValue")) => Op::Otherwise(name == "orValue", fixed(parts)?),
             (Node::Call { meant, .. }, name) if is_constant && CONVERSIONS.contains(&name) => {
                 let call = Op::Call(meant.clone(), parts, None);
-                run::run(&call, &[], &[], &mut Budget::default())
+                interpreter::run(&call, &[], &[], &mut Budget::default())
                     .map_err(|fault| fault.to_string())?;
                 call
             }

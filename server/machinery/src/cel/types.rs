@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::declared::Declared;
+use super::decl_type::Declared;
 
 /// The type of an expression.
 #[derive(Clone, PartialEq)]

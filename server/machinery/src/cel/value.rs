@@ -7,14 +7,15 @@ use std::net::IpAddr;
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 
-use super::declared::{ANY, Declared, Shape, unescaped};
+use super::decl_type::{ANY, Declared, Shape, unescaped};
+use super::interpreter::{Fault, Meter, Outcome};
 use super::library::kubernetes::{Amount, Format, compare_versions};
-use super::library::times::{self, Time};
-use super::run::{Fault, Meter, Outcome};
-use crate::custom::Pattern;
+use super::library::time;
+use super::library::time::Time;
+use crate::apiextensions::Pattern;
 use crate::json::Value;
-use crate::schema::ListKind;
-use crate::status::printed;
+use crate::meta::status::printed;
+use crate::scheme::schema::ListKind;
 
 #[derive(Clone, Copy)]
 pub(super) enum Val<'a> {
@@ -88,7 +89,7 @@ impl<'a> Val<'a> {
             (Value::String(text), Shape::Plain(name)) => {
                 meter.work(text.len() / 4)?;
                 let read = match *name {
-                    "duration" => times::duration_in_words(text).map(Self::Duration),
+                    "duration" => time::duration_in_words(text).map(Self::Duration),
                     "timestamp" if text.len() == 10 => Time::read(&format!("{text}T00:00:00Z"))
                         .ok()
                         .map(Self::Time),

@@ -7,6 +7,7 @@
 //! - `build`: trees from values of Rust, and the macro [`json!`]; `with_serde`: trees from text and to text.
 
 mod build;
+pub mod by_name;
 mod map;
 #[cfg(test)]
 mod tests;

@@ -6,8 +6,8 @@ use std::sync::LazyLock;
 use super::custom::{Form, TypeMeta, Writer, name_of};
 use super::version_2;
 use crate::json::{Map, Text, Value, json};
-use crate::kind::Kind;
-use crate::schema;
+use crate::scheme::kind::Kind;
+use crate::scheme::schema;
 
 /// Where a v3 document has its definitions.
 pub(super) const PLACE: &str = "#/components/schemas/";

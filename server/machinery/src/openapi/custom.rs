@@ -1,7 +1,7 @@
 //! Definitions of custom kinds, made from the schemas that people wrote.
 
 use crate::json::{Map, Value, json};
-use crate::kind::Kind;
+use crate::scheme::kind::Kind;
 
 const META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.";
 
@@ -160,7 +160,7 @@ impl Writer<'_> {
 
     /// Rewrites a schema as upstream publishes it. `is_restriction` is whether it only restricts a value.
     ///
-    /// Schemas are no deeper than what [`crate::decode`] accepts.
+    /// Schemas are no deeper than what [`crate::serializer::decode`] accepts.
     fn refine(&self, schema: &mut Map, is_restriction: bool) {
         schema.retain(|word, value| WORDS.contains(&word.as_str()) && says_something(word, value));
         match self.form {

@@ -14,11 +14,12 @@ mod yaml;
 
 use std::collections::HashMap;
 
-use crate::json::{Map, Value, json};
-use crate::kind::{Kind, Kinds};
 use catalogue::Catalogue;
 use custom::Form;
 use operations::Operation;
+
+use crate::json::{Map, Value, json};
+use crate::scheme::kind::{Kind, Kinds};
 
 /// The version of Kubernetes whose API this is.
 const VERSION: &str = "v1.37.0";

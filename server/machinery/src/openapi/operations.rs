@@ -2,8 +2,8 @@
 
 use super::catalogue::Catalogue;
 use crate::json::{Value, json};
-use crate::kind::{Kind, Subresource};
-use crate::schema::Schemas;
+use crate::scheme::kind::{Kind, Subresource};
+use crate::scheme::schema::Schemas;
 
 /// One method on one path.
 pub(super) struct Operation {

@@ -4,8 +4,8 @@
 //! YAML there, which `yaml` writes.
 
 use super::yaml;
-use crate::encode::protobuf::{bytes, varint};
 use crate::json::{Map, Value};
+use crate::serializer::encode::protobuf::{bytes, varint};
 
 /// A field: its number, its name in JSON, and what it is in protobuf.
 type Field = (u32, &'static str, How);

@@ -6,7 +6,7 @@ use super::catalogue::{self, Catalogue};
 use super::custom;
 use super::operations::{Operation, PRETTY};
 use crate::json::{Map, Value, json};
-use crate::kind::Kinds;
+use crate::scheme::kind::Kinds;
 
 /// Where the document has its definitions.
 pub(super) const PLACE: &str = "#/definitions/";

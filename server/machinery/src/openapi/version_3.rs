@@ -3,7 +3,7 @@
 use super::catalogue::{Catalogue, PLACE};
 use super::operations::{Operation, PRETTY};
 use crate::json::{Map, Value, json};
-use crate::kind::Kind;
+use crate::scheme::kind::Kind;
 
 /// The document of a group version with these kinds.
 pub(super) fn document(catalogue: &Catalogue, kinds: &[&Kind]) -> Value {

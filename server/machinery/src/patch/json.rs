@@ -5,7 +5,7 @@
 
 use super::{MAX_DEPTH, cannot_unmarshal, inapplicable, is_deeper};
 use crate::json::Value;
-use crate::status::{Reason, Status};
+use crate::meta::status::{Reason, Status};
 
 /// Most operations that a patch may have.
 const MAX_OPERATIONS: usize = 10_000;

@@ -2,7 +2,7 @@
 
 use super::cannot_unmarshal;
 use crate::json::{Map, Value};
-use crate::status::Status;
+use crate::meta::status::Status;
 
 /// Applies a merge patch. It must be a map: the RFC allows other values, but they would replace the whole object.
 pub(super) fn apply(object: &Value, patch: &Value) -> Result<Value, Status> {

@@ -5,8 +5,8 @@ mod merge;
 mod strategic;
 
 use crate::json::Value;
-use crate::schema::{Definition, Schemas};
-use crate::status::{Reason, Status};
+use crate::meta::status::{Reason, Status};
+use crate::scheme::schema::{Definition, Schemas};
 
 /// Deepest nesting of a patch, and of what a JSON patch makes. All recursive functions here rely on it: nobody can make
 /// a tree that is too deep for them.

@@ -2,11 +2,13 @@
 
 use std::io::Write;
 
-use holdfast_state::dump::{self, Item, Summary, Wanted};
+use holdfast_state::backup::dump;
+use holdfast_state::backup::dump::{Item, Summary, Wanted};
 use holdfast_state::engine::Family;
 use holdfast_state::engine::rocks::RocksEngine;
-use holdfast_state::layout::{self, Op};
-use holdfast_state::record::Fields;
+use holdfast_state::schema;
+use holdfast_state::schema::Op;
+use holdfast_state::types::record::Fields;
 use serde_json::{Value, json};
 
 use super::{DumpError, add_bytes, member};
@@ -43,7 +45,7 @@ impl<'a, W: Write> Printer<'a, W> {
         let wanted = self.options.family.as_deref();
         let families = ORDER
             .into_iter()
-            .filter(|family| wanted.is_none_or(|wanted| wanted == layout::name(*family)));
+            .filter(|family| wanted.is_none_or(|wanted| wanted == schema::name(*family)));
         self.summary()?;
         if self.options.limit > 0 {
             for family in families {
@@ -68,7 +70,7 @@ impl<'a, W: Write> Printer<'a, W> {
         for family in ORDER {
             let (bytes, items) = self.engine.size_of(family);
             let fields = json!({
-                "family": layout::name(family),
+                "family": schema::name(family),
                 "file_bytes": bytes,
                 "items_estimated": items,
             });
@@ -123,11 +125,11 @@ impl<'a, W: Write> Printer<'a, W> {
                     let mut fields = json!({ "what": logging::chain(error) });
                     add_bytes(&mut fields, "stored_key", key);
                     fields["stored_value_hex"] = hex(value).into();
-                    self.damage(layout::name(family), fields)
+                    self.damage(schema::name(family), fields)
                 }
                 item => {
                     let fields = self.fields(item);
-                    self.told(layout::name(family), fields)
+                    self.told(schema::name(family), fields)
                 }
             };
             left -= 1;
@@ -137,7 +139,7 @@ impl<'a, W: Write> Printer<'a, W> {
         if let Err(error) = read {
             // Where the engine cannot read, it does not know how to continue either.
             let fields = json!({ "what": logging::chain(&error), "rest": "the rest of this family was not read" });
-            self.damage(layout::name(family), fields)?;
+            self.damage(schema::name(family), fields)?;
         }
         Ok(())
     }

@@ -11,13 +11,15 @@ use std::process::ExitCode;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use holdfast_proto::command::command::Op;
 use holdfast_proto::command::member_change::Change;
-use holdfast_proto::command::{self, AuthChange, Command, MemberChange, auth_change, command::Op};
+use holdfast_proto::command::{self, AuthChange, Command, MemberChange, auth_change};
 use holdfast_proto::etcd::authpb::User;
-use holdfast_proto::etcd::etcdserverpb::{Member, RequestOp, TxnRequest, request_op::Request};
+use holdfast_proto::etcd::etcdserverpb::request_op::Request;
+use holdfast_proto::etcd::etcdserverpb::{Member, RequestOp, TxnRequest};
 use holdfast_state::fs::{RealFs, WalFs};
-use holdfast_state::log::LogError;
-use holdfast_state::log::dump::{Content, EntryKind, Item};
+use holdfast_state::wal::LogError;
+use holdfast_state::wal::dump::{Content, EntryKind, Item};
 use holdfast_state::{LogId, Membership, Vote};
 use prost::Message as _;
 use serde_json::{Value, json};
@@ -82,7 +84,7 @@ pub fn print(
     let is_whole =
         *indexes.start() == 0 && i64::try_from(*indexes.end()).map_or(true, |end| end == i64::MAX);
     let mut damages = 0;
-    for item in holdfast_state::log::dump::read(folder)? {
+    for item in holdfast_state::wal::dump::read(folder)? {
         let is_shown = match &item.content {
             Content::Entry { id, .. } => indexes.contains(&id.index),
             Content::Damage { .. } | Content::Missing | Content::Unreadable(_) => {
@@ -403,7 +405,7 @@ fn add_bytes(line: &mut Value, name: &str, bytes: &[u8]) {
 #[cfg(test)]
 mod tests {
     use holdfast_proto::etcd::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest};
-    use holdfast_state::log::{Log, LogOptions};
+    use holdfast_state::wal::{Log, LogOptions};
     use holdfast_state::{Entry, Payload};
 
     use super::*;

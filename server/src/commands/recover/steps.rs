@@ -6,10 +6,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_proto::command::command::Op;
 use holdfast_proto::command::member_change::{Change, Remove};
-use holdfast_proto::command::{Batch, Command, MemberChange, command::Op};
+use holdfast_proto::command::{Batch, Command, MemberChange};
 use holdfast_state::fs::RealFs;
-use holdfast_state::log::{Log, LogOptions, Worker};
+use holdfast_state::wal::{Log, LogOptions, Worker};
 use holdfast_state::{BATCH_FORMAT, Entry, LogId, Membership, Payload, Vote};
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -126,7 +127,7 @@ impl End {
             let batch = Batch {
                 format: BATCH_FORMAT,
                 // The cluster's level stays what it was, until the member has started.
-                feature_level: holdfast_state::level::OLDEST,
+                feature_level: holdfast_state::types::feature_level::OLDEST,
                 leader_time_ms: u64::try_from(now.as_millis()).unwrap_or(u64::MAX),
                 commands: work.removed.iter().enumerate().map(remove).collect(),
             };

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_proto::command::member_change::Change;
+use holdfast_proto::etcd::etcdserverpb::Member;
 use holdfast_state::fs::{RealFs, WalFs};
-use holdfast_state::log::dump::{Content, EntryKind};
+use holdfast_state::wal::dump::{Content, EntryKind};
 use holdfast_state::{LogId, Members, Membership, SnapshotName, Vote};
 
 use super::Failure;
 use crate::data_dir::{Identity, Recovering};
 use crate::raft::StartError;
 use crate::raft::agreement::{self, Agreement};
-use holdfast_proto::command::member_change::Change;
-use holdfast_proto::etcd::etcdserverpb::Member;
 
 /// What the folder of a survivor holds.
 #[derive(Debug)]
@@ -212,8 +212,8 @@ impl Database {
         let path = folder.database()?;
         let read = || {
             let engine = holdfast_state::engine::rocks::RocksEngine::open_to_read(&path)?;
-            let summary = holdfast_state::dump::summary(&engine)?;
-            let known = holdfast_state::level::newest();
+            let summary = holdfast_state::backup::dump::summary(&engine)?;
+            let known = holdfast_state::types::feature_level::newest();
             if let Some(found) = summary.level.filter(|found| *found > known) {
                 return Err(holdfast_state::StoreError::NewerLevel { found, known });
             }
@@ -258,7 +258,7 @@ impl Written {
         let applied = applied.map_or(0, |id| id.index);
         let mut log: Option<Self> = None;
         let mut damage = None;
-        for item in holdfast_state::log::dump::read(fs)? {
+        for item in holdfast_state::wal::dump::read(fs)? {
             let place = || format!("{}, byte {}", fs.describe(&item.segment), item.offset);
             match item.content {
                 // Purged segments may be deleted in any order: only what follows the last gap counts, as at a start.
@@ -313,7 +313,7 @@ impl Written {
                 match kind {
                     EntryKind::Membership => noted.membership = Some(Membership::decode(&payload)?),
                     EntryKind::Commands if id.index > applied => {
-                        let newest = holdfast_state::level::newest();
+                        let newest = holdfast_state::types::feature_level::newest();
                         noted.changes = holdfast_state::member_changes(id.index, &payload, newest)?;
                     }
                     EntryKind::Commands | EntryKind::Blank => {}

@@ -5,14 +5,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_proto::command::command::Op;
 use holdfast_proto::command::member_change::{Bootstrap, Change, Remove};
-use holdfast_proto::command::{Batch, Command, MemberChange, command::Op};
+use holdfast_proto::command::{Batch, Command, MemberChange};
 use holdfast_proto::etcd::etcdserverpb::{Member, PutRequest};
 use holdfast_state::engine::StateEngine as _;
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::engine::rocks::{RocksEngine, RocksOptions};
 use holdfast_state::fs::RealFs;
-use holdfast_state::log::{Log, LogOptions};
+use holdfast_state::wal::{Log, LogOptions};
 use holdfast_state::{
     BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Machine, Membership, Options, Payload, Vote,
 };

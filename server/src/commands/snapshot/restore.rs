@@ -8,10 +8,11 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use holdfast_state::bolt::read::Database;
-use holdfast_state::etcd::import::{self, Beginning, Imported, Summary};
+use holdfast_state::backup::bolt::read::Database;
+use holdfast_state::backup::import;
+use holdfast_state::backup::import::{Beginning, Imported, Summary};
 use holdfast_state::fs::RealFs;
-use holdfast_state::log::{Log, LogOptions};
+use holdfast_state::wal::{Log, LogOptions};
 use holdfast_state::{LogId, Membership, StateEngine, StoredMembership, Vote};
 use parking_lot::Mutex;
 

@@ -4,8 +4,8 @@ use std::fmt::Write as _;
 use std::io::{self, Write as _};
 use std::path::Path;
 
-use holdfast_state::bolt::read::Database;
-use holdfast_state::etcd::status::{Status, status};
+use holdfast_state::backup::bolt::read::Database;
+use holdfast_state::backup::status::{Status, status};
 use serde_json::json;
 
 use super::{Failure, Progress, file};

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_machinery::access::nodes::{self, Verdict};
-use holdfast_machinery::access::{ANONYMOUS, Action, MASTERS, User};
+use holdfast_machinery::auth::node_authorizer::Verdict;
+use holdfast_machinery::auth::{ANONYMOUS, Action, MASTERS, User, node_authorizer};
 use holdfast_machinery::json::{Value, json};
-use holdfast_machinery::selector::fields;
-use holdfast_machinery::status::{Reason, Status};
+use holdfast_machinery::meta::selector::fields;
+use holdfast_machinery::meta::status::{Reason, Status};
 
 use super::{Mode, Proof};
 use crate::resource::Api;
@@ -142,7 +142,7 @@ impl Api {
     }
 
     async fn as_node(&self, node: &str, action: &Action<'_>) -> Decision {
-        match nodes::decide(node, action) {
+        match node_authorizer::decide(node, action) {
             Verdict::Allowed => return Decision::allow(Proof::default()),
             Verdict::Refused(why) => return Decision::refuse(&why),
             Verdict::IfRelated => {}

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast_machinery::access::{ANONYMOUS, MASTERS, User, account_of};
-use holdfast_machinery::status::{Reason, Status};
+use holdfast_machinery::auth::{ANONYMOUS, MASTERS, User, account_of};
+use holdfast_machinery::meta::status::{Reason, Status};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio::time::{sleep, timeout};

@@ -20,12 +20,11 @@ use std::fmt::Display;
 use std::path::Path;
 use std::sync::Arc;
 
-use holdfast_machinery::access::User;
-
-pub(crate) use self::proof::Proof;
-pub use self::settings::{AuditSettings, Mode, Plugin, Proxy, Settings};
+use holdfast_machinery::auth::User;
 
 use self::audit::Audit;
+pub(crate) use self::proof::Proof;
+pub use self::settings::{AuditSettings, Mode, Plugin, Proxy, Settings};
 use self::who::Ways;
 use crate::resource::webhook::Webhook;
 

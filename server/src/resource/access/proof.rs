@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use holdfast_machinery::access::rbac::Source;
-use holdfast_machinery::status::{Reason, Status};
+use holdfast_machinery::auth::rbac::Source;
+use holdfast_machinery::meta::status::{Reason, Status};
 use holdfast_state::View;
 use smallvec::SmallVec;
 

@@ -1,10 +1,10 @@
 //! Whether an object belongs to a node, or is used by one of its pods.
 
-use holdfast_machinery::access::Action;
-use holdfast_machinery::access::nodes::{mounts_with, used_by};
-use holdfast_machinery::access::rbac::Source;
+use holdfast_machinery::auth::Action;
+use holdfast_machinery::auth::node_authorizer::{mounts_with, used_by};
+use holdfast_machinery::auth::rbac::Source;
 use holdfast_machinery::json::Value;
-use holdfast_machinery::status::Status;
+use holdfast_machinery::meta::status::Status;
 use holdfast_state::View;
 
 use super::Proof;
@@ -142,12 +142,12 @@ impl Api {
         let kind = self.kind("", "v1", "pods");
         let fields = format!(
             "spec.nodeName={}",
-            holdfast_machinery::selector::fields::escaped(node)
+            holdfast_machinery::meta::selector::fields::escaped(node)
         );
         let wanted = Wanted {
             kind,
             namespace,
-            selection: &Selection::new(holdfast_machinery::selector::Selector::read(
+            selection: &Selection::new(holdfast_machinery::meta::selector::Selector::read(
                 kind, "", &fields,
             )?),
             from: &kind.key(namespace, ""),

@@ -1,9 +1,9 @@
 //! Reviews: a client asks "who is this?" or "may I do this?" by creating an object that is not stored.
 
-use holdfast_machinery::access::{Action, User};
+use holdfast_machinery::auth::{Action, User};
 use holdfast_machinery::json::{Value, json};
-use holdfast_machinery::selector::fields::escaped;
-use holdfast_machinery::status::{About, Fault, FieldError, Status};
+use holdfast_machinery::meta::selector::fields::escaped;
+use holdfast_machinery::meta::status::{About, Fault, FieldError, Status};
 use http::StatusCode;
 use serde::Deserialize as _;
 
@@ -119,7 +119,7 @@ impl Api {
         for mode in &self.access.settings.modes {
             match mode {
                 Mode::AlwaysAllow => {
-                    rules.extend(holdfast_machinery::access::escalation::everything())
+                    rules.extend(holdfast_machinery::auth::escalation::everything())
                 }
                 Mode::Rbac => {
                     let rights = self.rights.read();

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use holdfast_machinery::access::claims;
+use holdfast_machinery::auth::claims;
 
 /// Who decides about requests (`--authorization-mode`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

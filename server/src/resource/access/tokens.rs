@@ -1,10 +1,10 @@
 //! Gives tokens to service accounts (`serviceaccounts/token`), and tells others how to check them. No token is stored.
 
 use bytes::Bytes;
-use holdfast_machinery::access::User;
-use holdfast_machinery::access::restriction::other_uid;
+use holdfast_machinery::admission::noderestriction::other_uid;
+use holdfast_machinery::auth::User;
 use holdfast_machinery::json::{Value, json};
-use holdfast_machinery::status::{About, Fault, FieldError, Status};
+use holdfast_machinery::meta::status::{About, Fault, FieldError, Status};
 use holdfast_state::View;
 use http::header::CACHE_CONTROL;
 use http::{HeaderValue, Response, StatusCode};

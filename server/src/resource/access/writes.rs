@@ -2,11 +2,11 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use holdfast_machinery::access::rbac::{self, Rule};
-use holdfast_machinery::access::restriction::{Refusal, Write};
-use holdfast_machinery::access::{Action, MASTERS, escalation};
+use holdfast_machinery::admission::noderestriction::{Refusal, Write};
+use holdfast_machinery::auth::rbac::Rule;
+use holdfast_machinery::auth::{Action, MASTERS, escalation, rbac};
 use holdfast_machinery::json::Value;
-use holdfast_machinery::status::{About, Reason, Status};
+use holdfast_machinery::meta::status::{About, Reason, Status};
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::pem::parse_x509_pem;
 use x509_parser::prelude::FromDer as _;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdfast_machinery::access::{Action, User};
-use holdfast_machinery::status::{Reason, Status};
+use holdfast_machinery::auth::{Action, User};
+use holdfast_machinery::meta::status::{Reason, Status};
 use http::Response;
 
 use super::{Sent, pages};

@@ -1,10 +1,9 @@
 //! The health of this member: a list of checks, reported in the words of kube-apiserver.
 
 use bytes::Bytes;
-use http::{HeaderValue, Response, StatusCode};
-
 use holdfast_machinery::json::{Value, json};
-use holdfast_machinery::status::Status;
+use holdfast_machinery::meta::status::Status;
+use http::{HeaderValue, Response, StatusCode};
 use tokio::sync::watch;
 
 use crate::etcd::Body;

@@ -9,16 +9,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream;
-use holdfast_machinery::kind::Kind;
-use holdfast_machinery::status::{Reason, Status};
+use holdfast_machinery::meta::status::{Reason, Status};
+use holdfast_machinery::scheme::kind::Kind;
 use http::{HeaderValue, Response, StatusCode};
 use http_body_util::{BodyExt, LengthLimitError, Limited, StreamBody};
 use tokio::runtime::Handle;
 
 pub use self::gate::Door;
-pub(crate) use self::health::Furnished;
-
 use self::gate::Visit;
+pub(crate) use self::health::Furnished;
 use super::access::fairness::{self, Seat, Sort};
 use super::access::{Pass, reviews};
 use super::live::{Catalogue, documents};
@@ -167,7 +166,7 @@ impl Api {
         options::check(&request)?;
         if request.verb == "watch" {
             // Thousands of an administrator's watches may begin at once, which is more than may wait.
-            let seat = match request.pass.user.is_in(holdfast_machinery::access::MASTERS) {
+            let seat = match request.pass.user.is_in(holdfast_machinery::auth::MASTERS) {
                 true => None,
                 false => Some(self.seat(&request, visit).await?),
             };

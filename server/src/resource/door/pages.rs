@@ -3,7 +3,7 @@
 
 use std::net::IpAddr;
 
-use holdfast_machinery::status::{Reason, Status};
+use holdfast_machinery::meta::status::{Reason, Status};
 use http::header::{HOST, ORIGIN};
 use http::{Method, Request};
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use holdfast_machinery::json::{Value, json};
-use holdfast_machinery::status::Status;
+use holdfast_machinery::meta::status::Status;
 use holdfast_proto::etcd::etcdserverpb::RangeRequest;
 use holdfast_state::View;
 

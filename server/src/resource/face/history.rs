@@ -2,9 +2,9 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use holdfast_machinery::custom::in_place;
+use holdfast_machinery::apiextensions::in_place;
 use holdfast_machinery::json::{Value, json};
-use holdfast_machinery::status::{Reason, Status};
+use holdfast_machinery::meta::status::{Reason, Status};
 use holdfast_state::Version;
 
 use super::Viewer;

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use holdfast_machinery::json::Map;
-use holdfast_machinery::kind::{Kind, Kinds};
+use holdfast_machinery::scheme::kind::{Kind, Kinds};
 
 /// What the keys of all objects begin with.
 pub(super) const ALL: &str = "/registry/";

@@ -11,9 +11,9 @@ mod keys;
 mod members;
 
 use bytes::Bytes;
-use holdfast_machinery::access::{MASTERS, User};
+use holdfast_machinery::auth::{MASTERS, User};
 use holdfast_machinery::json::Value;
-use holdfast_machinery::status::Status;
+use holdfast_machinery::meta::status::Status;
 use holdfast_state::View;
 use http::header::{ACCEPT, CONTENT_SECURITY_POLICY, HeaderName, VARY};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};

@@ -1,10 +1,10 @@
 //! Objects that must exist: `bootstrap.yaml`, the roles, and what tokens and certificates need. Each new leader creates those that are missing.
 
-use holdfast_machinery::decode::{Media, decode};
 use holdfast_machinery::json::{Value, json};
-use holdfast_machinery::kind::Kinds;
-use holdfast_machinery::schema::Schemas;
-use holdfast_machinery::status::{Reason, Status};
+use holdfast_machinery::meta::status::{Reason, Status};
+use holdfast_machinery::scheme::kind::Kinds;
+use holdfast_machinery::scheme::schema::Schemas;
+use holdfast_machinery::serializer::decode::{Media, decode};
 
 use super::graph::Head;
 use super::reached::keep;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use holdfast_machinery::custom::definition::CLEANUP;
-use holdfast_machinery::custom::in_place;
-use holdfast_machinery::status::{Reason, Status};
+use holdfast_machinery::apiextensions::crd::CLEANUP;
+use holdfast_machinery::apiextensions::in_place;
+use holdfast_machinery::meta::status::{Reason, Status};
 
 use super::garbage;
 use super::graph::{Graph, Head};
@@ -42,7 +42,7 @@ pub(super) async fn look_after(api: &Api, graph: &Graph, key: &str) -> Result<bo
 /// Deletes all objects of a kind. Returns whether all are gone: some may wait for somebody to remove their finalizers.
 async fn is_empty_after(
     api: &Api,
-    kind: &Arc<holdfast_machinery::kind::Kind>,
+    kind: &Arc<holdfast_machinery::scheme::kind::Kind>,
 ) -> Result<bool, Status> {
     let deletion = Deletion {
         policy: Some("Background".to_owned()),

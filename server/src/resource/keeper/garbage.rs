@@ -4,10 +4,10 @@ use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use holdfast_machinery::custom::in_place;
+use holdfast_machinery::apiextensions::in_place;
 use holdfast_machinery::json::Value;
-use holdfast_machinery::kind::Kind;
-use holdfast_machinery::status::{Reason, Status};
+use holdfast_machinery::meta::status::{Reason, Status};
+use holdfast_machinery::scheme::kind::Kind;
 
 use super::graph::{FOREGROUND, Graph, Head, Metadata, ORPHAN, Owner};
 use crate::resource::objects::stored::Stored;

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use holdfast_machinery::status::Status;
+use holdfast_machinery::meta::status::Status;
 use holdfast_proto::etcd::mvccpb::Event;
 use holdfast_proto::etcd::mvccpb::event::EventType;
 use tokio::time::Instant;
@@ -161,7 +161,7 @@ fn has_controller_manager(api: &Api) -> Result<bool, Status> {
     let spec = &lease.apart(leases)?.value["spec"];
     let renewed = spec["renewTime"]
         .as_str()
-        .and_then(holdfast_machinery::table::seconds)
+        .and_then(holdfast_machinery::printers::seconds)
         .unwrap_or(0);
     let is_held = spec["holderIdentity"]
         .as_str()

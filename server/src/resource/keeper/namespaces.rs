@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use holdfast_machinery::json::{Value, json};
-use holdfast_machinery::kind::Kind;
-use holdfast_machinery::status::{Reason, Status};
+use holdfast_machinery::meta::status::{Reason, Status};
+use holdfast_machinery::scheme::kind::Kind;
 
 use super::garbage;
 use super::graph::{Graph, Head};
@@ -227,7 +227,7 @@ async fn empty(api: &Api, graph: &Graph, head: &Head) -> Result<bool, Status> {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_machinery::kind::Kinds;
+    use holdfast_machinery::scheme::kind::Kinds;
 
     use super::*;
 

@@ -1,10 +1,9 @@
 //! Counts again what a quota uses.
 
-use holdfast_machinery::status::Status;
+use holdfast_machinery::meta::status::Status;
 
 use super::graph::Graph;
-use crate::resource::objects::Change;
-use crate::resource::objects::stored;
+use crate::resource::objects::{Change, stored};
 use crate::resource::{Api, strategy};
 
 /// Writes how much of a quota is used, if that has changed. True once that is done.

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use holdfast_machinery::json::{Value, json};
-use holdfast_machinery::kind::Kind;
-use holdfast_machinery::status::{Reason, Status};
+use holdfast_machinery::meta::status::{Reason, Status};
+use holdfast_machinery::scheme::kind::Kind;
 
 use super::garbage;
 use crate::resource::{Api, meta};

@@ -1,10 +1,10 @@
 //! The roles and bindings that every cluster has, and cluster roles that are made of others.
 
-use holdfast_machinery::access::{rbac, roles};
-use holdfast_machinery::defaults;
+use holdfast_machinery::auth::{bootstrap_policy, rbac};
 use holdfast_machinery::json::Value;
-use holdfast_machinery::kind::Kinds;
-use holdfast_machinery::status::Status;
+use holdfast_machinery::meta::status::Status;
+use holdfast_machinery::scheme::defaulting;
+use holdfast_machinery::scheme::kind::Kinds;
 
 use super::garbage;
 use crate::resource::objects::Change;
@@ -15,7 +15,7 @@ use crate::resource::{Api, error, meta};
 /// for each would make the first start several times as long.
 pub(super) async fn furnish(api: &Api) -> Result<(), Status> {
     let (mut change, mut bytes) = (Change::default(), 0);
-    for mut builtin in roles::builtin() {
+    for mut builtin in bootstrap_policy::builtin() {
         let kind = Kinds::builtin().named(
             rbac::GROUP,
             "v1",
@@ -30,16 +30,16 @@ pub(super) async fn furnish(api: &Api) -> Result<(), Status> {
         if let Some(found) = api.registry.look(&key)? {
             let old = found.apart(kind)?.value;
             let mut new = old.clone();
-            roles::top_up(&mut new, &builtin);
+            bootstrap_policy::top_up(&mut new, &builtin);
             if new != old {
                 garbage::change(api, kind, namespace, name, &|stored| {
-                    roles::top_up(stored, &builtin)
+                    bootstrap_policy::top_up(stored, &builtin)
                 })
                 .await?;
             }
             continue;
         }
-        defaults::fill(kind, &mut builtin);
+        defaulting::fill(kind, &mut builtin);
         builtin["metadata"]["uid"] = uuid::Uuid::new_v4().to_string().into();
         builtin["metadata"]["creationTimestamp"] = meta::timestamp(api.registry.now()).into();
         let value = stored::keep(kind, &builtin);
@@ -78,7 +78,7 @@ pub(super) async fn aggregate(api: &Api) -> Result<bool, Status> {
             .iter()
             .filter_map(|record| Stored::of(record).apart(kind).ok());
         let all: Vec<Value> = all.map(|role| role.value).collect();
-        (roles::aggregate(&all), all)
+        (bootstrap_policy::aggregate(&all), all)
     });
     let (changed, all) = compare.await.map_err(|_| error::broken())?;
     let mut is_done = true;

@@ -1,7 +1,7 @@
 //! Lets volumes, and claims to them, go once nothing uses them. If there is a controller manager, it does the same.
 
 use holdfast_machinery::json::Value;
-use holdfast_machinery::status::Status;
+use holdfast_machinery::meta::status::Status;
 
 use super::garbage;
 use super::graph::Graph;

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use holdfast_machinery::json::{Value, json};
-use holdfast_machinery::kind::Kinds;
+use holdfast_machinery::scheme::kind::Kinds;
 use holdfast_machinery::{discovery, openapi};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, EXPIRES, IF_NONE_MATCH, LOCATION, VARY};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};

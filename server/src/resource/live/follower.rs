@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_machinery::status::{Reason, Status};
+use holdfast_machinery::meta::status::{Reason, Status};
 use holdfast_proto::etcd::mvccpb::event::EventType;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;

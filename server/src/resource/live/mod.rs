@@ -12,15 +12,14 @@ mod rights;
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
-use holdfast_machinery::custom;
+use holdfast_machinery::apiextensions;
 use holdfast_machinery::json::Value;
-use holdfast_machinery::kind::{Kind, Kinds};
-use holdfast_machinery::status::Status;
+use holdfast_machinery::meta::status::Status;
+use holdfast_machinery::scheme::kind::{Kind, Kinds};
 use tokio::sync::watch;
 
-pub(crate) use self::rights::LiveRights;
-
 use self::follower::{Follower, Item, News};
+pub(crate) use self::rights::LiveRights;
 use crate::resource::face::Keys;
 use crate::resource::live::documents::Documents;
 use crate::resource::objects::{Registry, stored};
@@ -138,9 +137,9 @@ impl Defined {
             self.0.remove(item.key);
             return Ok(());
         };
-        let (rest, schemas) = custom::without_schemas(value);
+        let (rest, schemas) = apiextensions::without_schemas(value);
         let mut definition = stored::parse(&rest, revision, definitions)?;
-        let kinds = custom::kinds(&definition, &schemas, revision).into_iter();
+        let kinds = apiextensions::kinds(&definition, &schemas, revision).into_iter();
         let kinds = kinds.map(Arc::new).collect();
         if let Some(spec) = definition["spec"].as_object_mut() {
             spec.remove("versions");

@@ -1,9 +1,10 @@
 //! The roles and bindings that this member knows. The index may be a moment behind the store, so each of its answers comes with
 //! a proof (`access/proof.rs`).
 
-use holdfast_machinery::access::rbac::{self, Rights, Source};
-use holdfast_machinery::kind::Kinds;
-use holdfast_machinery::status::Status;
+use holdfast_machinery::auth::rbac;
+use holdfast_machinery::auth::rbac::{Rights, Source};
+use holdfast_machinery::meta::status::Status;
+use holdfast_machinery::scheme::kind::Kinds;
 use parking_lot::{RwLock, RwLockReadGuard};
 
 use super::follower::{Follower, News};

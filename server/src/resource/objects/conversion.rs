@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast_machinery::custom::Review;
+use holdfast_machinery::apiextensions::Review;
 use holdfast_machinery::json::Value;
-use holdfast_machinery::kind::Kind;
-use holdfast_machinery::status::{Reason, Status};
+use holdfast_machinery::meta::status::{Reason, Status};
+use holdfast_machinery::scheme::kind::Kind;
 use holdfast_proto::etcd::mvccpb::event::EventType;
 use holdfast_proto::etcd::mvccpb::{Event, KeyValue};
 use holdfast_state::Record;

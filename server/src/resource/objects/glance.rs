@@ -3,9 +3,9 @@
 use std::fmt;
 
 use holdfast_machinery::json::{Map, Value};
-use holdfast_machinery::kind::Kind;
-use holdfast_machinery::selector::Selector;
-use holdfast_machinery::status::Status;
+use holdfast_machinery::meta::selector::Selector;
+use holdfast_machinery::meta::status::Status;
+use holdfast_machinery::scheme::kind::Kind;
 use serde::de::{
     Deserialize as _, DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, Visitor,
 };
@@ -140,7 +140,7 @@ impl<'a, 'de> Visitor<'de> for Name<'a> {
 #[cfg(test)]
 mod tests {
     use holdfast_machinery::json::json;
-    use holdfast_machinery::kind::Kinds;
+    use holdfast_machinery::scheme::kind::Kinds;
 
     use super::*;
 

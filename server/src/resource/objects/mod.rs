@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast_machinery::status::Status;
+use holdfast_machinery::meta::status::Status;
 use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use holdfast_proto::etcd::etcdserverpb::request_op::Request as Operation;

@@ -9,13 +9,14 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use bytestring::ByteString;
-use holdfast_machinery::custom::{Conversion, Custom};
-use holdfast_machinery::decode::{Media, decode};
+use holdfast_machinery::apiextensions::{Conversion, Custom};
 use holdfast_machinery::json::{Map, Value};
-use holdfast_machinery::kind::Kind;
-use holdfast_machinery::schema::Schemas;
-use holdfast_machinery::status::{Reason, Status};
-use holdfast_machinery::{convert, custom, defaults, owned};
+use holdfast_machinery::meta::status::{Reason, Status};
+use holdfast_machinery::scheme::kind::Kind;
+use holdfast_machinery::scheme::schema::Schemas;
+use holdfast_machinery::scheme::{conversion, defaulting};
+use holdfast_machinery::serializer::decode::{Media, decode};
+use holdfast_machinery::{apiextensions, fieldmanager};
 use holdfast_state::Record;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
@@ -116,7 +117,7 @@ pub(crate) fn take_owners(value: &mut Value) -> Option<Value> {
 fn split(bytes: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
     let place = metadata(bytes)?;
     let rest = &bytes[after(bytes, place, OWNERS)?..];
-    let owners = match owned::length(rest) {
+    let owners = match fieldmanager::length(rest) {
         Some(length) => &rest[..length],
         None => <&RawValue>::deserialize(&mut serde_json::Deserializer::from_slice(rest))
             .ok()?
@@ -250,13 +251,13 @@ fn put_revision(rest: &[u8], revision: i64, out: &mut Vec<u8>) {
 pub(crate) fn parse(bytes: &[u8], revision: i64, kind: &Kind) -> Result<Value, Status> {
     let mut value = read(bytes, kind)?;
     if let Some(custom) = kind.custom.as_ref().filter(|_| !is_served(kind, revision))
-        && let Err(why) = custom::refresh(custom, &mut value)
+        && let Err(why) = apiextensions::refresh(custom, &mut value)
     {
         // An error would fail every list of the kind, for all users.
         value = read(bytes, kind)?;
         warn_once_a_minute(kind, &value, &why);
     }
-    convert::to_served(kind, &mut value);
+    conversion::to_served(kind, &mut value);
     set_revision(&mut value, revision);
     Ok(value)
 }
@@ -306,9 +307,9 @@ fn read(bytes: &[u8], kind: &Kind) -> Result<Value, Status> {
 
 /// Fills in the defaults of an object.
 pub(crate) fn complete(kind: &Kind, value: &mut Value) -> Result<(), Status> {
-    defaults::fill(kind, value);
+    defaulting::fill(kind, value);
     let custom = kind.custom.as_ref();
-    if custom.is_none_or(|custom| custom::fill(custom, value)) {
+    if custom.is_none_or(|custom| apiextensions::fill(custom, value)) {
         return Ok(());
     }
     let message = format!(
@@ -337,7 +338,7 @@ pub(crate) fn keep(kind: &Kind, value: &Value) -> Bytes {
 fn keep_with(kind: &Kind, value: &Value, owners: &str) -> Bytes {
     let mut value = Cow::Borrowed(value);
     if kind.stored_as.is_some() {
-        convert::to_stored(kind, value.to_mut());
+        conversion::to_stored(kind, value.to_mut());
     }
     write_without(&value, owners, &NOT_STORED).into()
 }
@@ -435,7 +436,7 @@ fn end_of_name(bytes: &[u8], from: usize) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use holdfast_machinery::json::json;
-    use holdfast_machinery::kind::{GroupVersion, Kinds};
+    use holdfast_machinery::scheme::kind::{GroupVersion, Kinds};
 
     use super::*;
 
@@ -459,7 +460,12 @@ mod tests {
             &keep(&kind, &object("example.com/v1")),
             "example.com/v1"
         ));
-        let in_place = parse(stored.as_bytes(), 3, &custom::in_place(&Arc::new(kind))).unwrap();
+        let in_place = parse(
+            stored.as_bytes(),
+            3,
+            &apiextensions::in_place(&Arc::new(kind)),
+        )
+        .unwrap();
         assert_eq!(in_place["apiVersion"], "example.com/v2");
     }
 

@@ -4,18 +4,17 @@ pub(crate) mod feed;
 pub(crate) mod pick;
 mod watch;
 
-pub(crate) use self::watch::{begin_line, end_line, previous};
-
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use holdfast_machinery::json::{Value, json};
-use holdfast_machinery::kind::Kind;
-use holdfast_machinery::status::{About, Fault, FieldError, Reason, Status};
+use holdfast_machinery::meta::status::{About, Fault, FieldError, Reason, Status};
+use holdfast_machinery::scheme::kind::Kind;
 use holdfast_proto::etcd::etcdserverpb::RangeRequest;
 use http::StatusCode;
 
 use self::pick::Wanted;
+pub(crate) use self::watch::{begin_line, end_line, previous};
 use crate::resource::objects::end_of_prefix;
 use crate::resource::reply::{List, Reply};
 use crate::resource::request::Request;

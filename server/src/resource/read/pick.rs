@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdfast_machinery::kind::Kind;
-use holdfast_machinery::status::Status;
+use holdfast_machinery::meta::status::Status;
+use holdfast_machinery::scheme::kind::Kind;
 use holdfast_proto::etcd::etcdserverpb::RangeRequest;
 use holdfast_state::{Record, View};
 

@@ -8,9 +8,10 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures_util::stream;
 use holdfast_machinery::json::{Value, json};
-use holdfast_machinery::kind::Kind;
-use holdfast_machinery::status::{Fault, FieldError, Status};
-use holdfast_machinery::table::{self, Include};
+use holdfast_machinery::meta::status::{Fault, FieldError, Status};
+use holdfast_machinery::printers;
+use holdfast_machinery::printers::Include;
+use holdfast_machinery::scheme::kind::Kind;
 use holdfast_proto::etcd::mvccpb::Event;
 use holdfast_proto::etcd::mvccpb::event::EventType;
 use holdfast_state::Record;
@@ -27,15 +28,13 @@ use crate::etcd::Body;
 use crate::resource::access::fairness::{Room, STREAMED_BYTES, Unread};
 use crate::resource::live::Catalogue;
 use crate::resource::objects::glance::Selection;
-use crate::resource::objects::stored;
-use crate::resource::objects::{Registry, end_of_prefix};
-use crate::resource::read;
+use crate::resource::objects::{Registry, end_of_prefix, stored};
 use crate::resource::read::feed::{Batch, Subscription};
 use crate::resource::reply::Wish;
 use crate::resource::reply::binary::{self, Encoder};
 use crate::resource::request::Request;
 use crate::resource::request::negotiate::Form;
-use crate::resource::{Api, error, strategy};
+use crate::resource::{Api, error, read, strategy};
 use crate::watch::{Create, End, KeyRange, Listener, Told};
 
 /// The time between two bookmarks.
@@ -563,7 +562,7 @@ impl Watch {
             let object = stored::parse(value, revision, &self.kind)?;
             let json = match self.wish.form {
                 Form::Table => self.table(&object, &object["metadata"]["resourceVersion"]),
-                _ => stored::write(&table::partial(&object)),
+                _ => stored::write(&printers::partial(&object)),
             };
             lines.extend_from_slice(&json);
         }
@@ -576,7 +575,7 @@ impl Watch {
         let now = self.registry.now();
         let include: Include = self.wish.include;
         let table =
-            table::table_of_one(&self.kind, object, include, self.has_columns, metadata, now);
+            printers::table_of_one(&self.kind, object, include, self.has_columns, metadata, now);
         self.has_columns = false;
         stored::write(&table)
     }
@@ -598,7 +597,7 @@ impl Watch {
             Form::Table => {
                 let columns = self.has_columns;
                 let include = self.wish.include;
-                let mut table = table::table_of_one(
+                let mut table = printers::table_of_one(
                     &self.kind,
                     &object,
                     include,
@@ -609,7 +608,7 @@ impl Watch {
                 self.has_columns = false;
                 // A bookmark says everything in the object of its row. The cells do not matter.
                 if let Some(row) = table["rows"].item_mut(0) {
-                    row["object"] = table::partial(&object);
+                    row["object"] = printers::partial(&object);
                 }
                 stored::write(&table)
             }

@@ -3,9 +3,10 @@
 
 use std::sync::Arc;
 
-use holdfast_machinery::encode::protobuf::{self, END, Failed, Typed, Writer};
-use holdfast_machinery::kind::Kind;
-use holdfast_machinery::status::{Reason, Status};
+use holdfast_machinery::meta::status::{Reason, Status};
+use holdfast_machinery::scheme::kind::Kind;
+use holdfast_machinery::serializer::encode::protobuf;
+use holdfast_machinery::serializer::encode::protobuf::{END, Failed, Typed, Writer};
 use holdfast_state::Record;
 use http::{HeaderValue, StatusCode};
 use parking_lot::Mutex;

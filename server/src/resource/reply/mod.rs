@@ -11,9 +11,10 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures_util::{StreamExt as _, stream};
 use holdfast_machinery::json::{Value, json};
-use holdfast_machinery::kind::Kind;
-use holdfast_machinery::status::Status;
-use holdfast_machinery::table::{self, Include, ListRows};
+use holdfast_machinery::meta::status::Status;
+use holdfast_machinery::printers;
+use holdfast_machinery::printers::{Include, ListRows};
+use holdfast_machinery::scheme::kind::Kind;
 use holdfast_state::Record;
 use http::header::{
     CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, HeaderName, RETRY_AFTER, VARY, WARNING,
@@ -157,10 +158,10 @@ impl Reply {
             Form::Table => {
                 let metadata = json!({ "resourceVersion": object["metadata"]["resourceVersion"] });
                 let table =
-                    table::table_of_one(kind, object, wish.include, true, metadata, wish.now);
+                    printers::table_of_one(kind, object, wish.include, true, metadata, wish.now);
                 Self::value(code, &table)
             }
-            Form::Metadata => Self::value(code, &table::partial(object)),
+            Form::Metadata => Self::value(code, &printers::partial(object)),
         }
     }
 
@@ -171,10 +172,10 @@ impl Reply {
             Form::Whole => Self::value(code, scale),
             Form::Table => {
                 let metadata = json!({ "resourceVersion": scale["metadata"]["resourceVersion"] });
-                let table = table::table_of_scale(scale, wish.include, true, metadata, wish.now);
+                let table = printers::table_of_scale(scale, wish.include, true, metadata, wish.now);
                 Self::value(code, &table)
             }
-            Form::Metadata => Self::value(code, &table::partial(scale)),
+            Form::Metadata => Self::value(code, &printers::partial(scale)),
         }
     }
 
@@ -336,7 +337,7 @@ impl List<'_> {
             json.extend(match (wish.form, &decode(object)?) {
                 (Form::Whole, object) => stored::write_typed(self.kind, object),
                 (Form::Table, object) => stored::write(&rows.row(object)),
-                (Form::Metadata, object) => stored::write(&table::partial(object)),
+                (Form::Metadata, object) => stored::write(&printers::partial(object)),
             });
             json.push(b',');
             if running_since.elapsed() >= YIELD_INTERVAL {

@@ -4,8 +4,8 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Instant;
 
-use holdfast_machinery::access::Action;
-use holdfast_machinery::selector::fields;
+use holdfast_machinery::auth::Action;
+use holdfast_machinery::meta::selector::fields;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, Uri};
 use percent_encoding::percent_decode_str;

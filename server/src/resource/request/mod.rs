@@ -8,19 +8,18 @@ pub(crate) mod path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdfast_machinery::access::{MASTERS, User};
-use holdfast_machinery::custom;
-use holdfast_machinery::decode::{Decoded, Media, decode};
+use holdfast_machinery::apiextensions;
+use holdfast_machinery::auth::{MASTERS, User};
 use holdfast_machinery::json::Value;
-use holdfast_machinery::kind::Kind;
-use holdfast_machinery::schema::{Definition, Schemas};
-use holdfast_machinery::selector::Selector;
-use holdfast_machinery::status::{About, Fault, FieldError, Reason, Status};
+use holdfast_machinery::meta::selector::Selector;
+use holdfast_machinery::meta::status::{About, Fault, FieldError, Reason, Status};
+use holdfast_machinery::scheme::kind::Kind;
+use holdfast_machinery::scheme::schema::{Definition, Schemas};
+use holdfast_machinery::serializer::decode::{Decoded, Media, decode};
 use http::HeaderMap;
 use http::header::USER_AGENT;
 
 pub(crate) use self::asked::Asked;
-
 use crate::resource::access::Pass;
 use crate::resource::objects::glance::Selection;
 use crate::resource::reply::Wish;
@@ -150,7 +149,7 @@ impl Request {
                 return Err(Status::new(Reason::UnsupportedMediaType, message));
             }
             let repeated = decoded.faults;
-            decoded = custom::conform(custom, decoded.value)?;
+            decoded = apiextensions::conform(custom, decoded.value)?;
             decoded.faults.splice(..0, repeated);
         }
         let Decoded { value, faults } = decoded;

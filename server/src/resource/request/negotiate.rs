@@ -1,10 +1,10 @@
 //! What a client wants to get, and what it sends: `Accept` and `Content-Type`.
 
-use holdfast_machinery::decode::Media;
-use holdfast_machinery::kind::Kind;
+use holdfast_machinery::meta::status::{Reason, Status};
 use holdfast_machinery::patch::PatchType;
-use holdfast_machinery::status::{Reason, Status};
-use holdfast_machinery::table::Include;
+use holdfast_machinery::printers::Include;
+use holdfast_machinery::scheme::kind::Kind;
+use holdfast_machinery::serializer::decode::Media;
 use http::HeaderMap;
 use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_TYPE};
 
@@ -222,7 +222,7 @@ pub(crate) fn patch_type(headers: &HeaderMap, kind: &Kind) -> Result<Option<Patc
 
 #[cfg(test)]
 mod tests {
-    use holdfast_machinery::kind::Kinds;
+    use holdfast_machinery::scheme::kind::Kinds;
 
     use super::*;
 

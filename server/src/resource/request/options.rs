@@ -1,7 +1,7 @@
 //! Checks the parameters of a request before anything else is done.
 
 use holdfast_machinery::json::json;
-use holdfast_machinery::status::{About, Fault, FieldError, Status};
+use holdfast_machinery::meta::status::{About, Fault, FieldError, Status};
 
 use super::{Request, negotiate};
 

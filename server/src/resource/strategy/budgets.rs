@@ -2,12 +2,11 @@
 //! same time never take more pods together than the budget allows.
 
 use holdfast_machinery::json::{Map, Value, json};
-use holdfast_machinery::selector::labels::Labels;
-use holdfast_machinery::status::{About, Reason, Status};
+use holdfast_machinery::meta::selector::labels::Labels;
+use holdfast_machinery::meta::status::{About, Reason, Status};
 
 use super::objects;
-use crate::resource::objects::Change;
-use crate::resource::objects::stored;
+use crate::resource::objects::{Change, stored};
 use crate::resource::{Api, meta};
 
 /// How many evictions a budget may have that its controller has not seen yet.

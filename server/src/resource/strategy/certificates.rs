@@ -1,6 +1,6 @@
 //! Requests for certificates: each holds who really asked, and each part of its status has one way to be written.
 
-use holdfast_machinery::access::User;
+use holdfast_machinery::auth::User;
 use holdfast_machinery::json::{Value, json};
 
 use crate::resource::meta;

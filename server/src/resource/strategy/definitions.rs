@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use holdfast_machinery::custom::{Custom, definition};
+use holdfast_machinery::apiextensions::{Custom, crd};
 use holdfast_machinery::json::Value;
-use holdfast_machinery::kind::{Kind, Kinds};
-use holdfast_machinery::status::{Reason, Status};
+use holdfast_machinery::meta::status::{Reason, Status};
+use holdfast_machinery::scheme::kind::{Kind, Kinds};
 use holdfast_proto::etcd::etcdserverpb::RangeRequest;
 
 use crate::resource::objects::Change;
@@ -31,7 +31,7 @@ pub(crate) fn settle(api: &Api, definition: &mut Value) -> i64 {
         other["spec"]["group"] == group && other["metadata"]["name"] != name.as_str()
     });
     let now = meta::timestamp(api.registry.now());
-    definition::settle(
+    crd::settle(
         definition,
         Kinds::builtin(),
         others.map(|other| &**other),

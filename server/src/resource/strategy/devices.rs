@@ -1,8 +1,8 @@
 //! Admin access to devices, which reaches devices that others use. It needs a label on the namespace of the claim.
 
 use holdfast_machinery::json::Value;
-use holdfast_machinery::kind::Kind;
-use holdfast_machinery::status::{Fault, FieldError, Status};
+use holdfast_machinery::meta::status::{Fault, FieldError, Status};
+use holdfast_machinery::scheme::kind::Kind;
 
 use crate::resource::objects::Change;
 use crate::resource::{Api, meta};

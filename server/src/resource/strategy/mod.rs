@@ -8,22 +8,19 @@ mod pods;
 mod quotas;
 mod services;
 
-use holdfast_machinery::custom::definition::CLEANUP;
+use holdfast_machinery::apiextensions::crd::CLEANUP;
 use holdfast_machinery::json::{Value, json};
-use holdfast_machinery::kind::Kind;
-use holdfast_machinery::status::Status;
+use holdfast_machinery::meta::status::Status;
+use holdfast_machinery::scheme::kind::Kind;
 use holdfast_state::{Record, View};
-
-use crate::resource::access::Plugin;
-use crate::resource::objects::Change;
-use crate::resource::request::Request;
-use crate::resource::{Api, meta};
-
-use crate::resource::objects::stored;
 
 pub(crate) use self::definitions::{check_definition, definitions, require_definition, settle};
 pub(crate) use self::quotas::recounted;
 pub use self::services::Network;
+use crate::resource::access::Plugin;
+use crate::resource::objects::{Change, stored};
+use crate::resource::request::Request;
+use crate::resource::{Api, meta};
 
 /// Namespaces that are always there.
 const LASTING: [&str; 3] = ["default", "kube-system", "kube-public"];
@@ -115,7 +112,7 @@ pub(crate) fn creating(
         certificates::creating(object, &request.pass.user);
     }
     protect(api, kind, object);
-    holdfast_machinery::defaults::prepare_create(kind, object);
+    holdfast_machinery::scheme::defaulting::prepare_create(kind, object);
     if definitions::is_definition(kind) {
         definitions::writing(api, object, change);
     }

@@ -1,15 +1,14 @@
 //! What admission adds to pods: service account and token, priority, and tolerations for unhealthy nodes. If no scheduler
 //! runs, a new pod also gets an event that says so.
 
-use holdfast_machinery::access::nodes::{MIRROR, named_by};
-use holdfast_machinery::defaults;
+use holdfast_machinery::auth::node_authorizer::{MIRROR, named_by};
 use holdfast_machinery::json::{Value, json};
-use holdfast_machinery::status::Status;
+use holdfast_machinery::meta::status::Status;
+use holdfast_machinery::scheme::defaulting;
 
 use super::objects;
 use crate::resource::access::Plugin;
-use crate::resource::objects::Change;
-use crate::resource::objects::stored;
+use crate::resource::objects::{Change, stored};
 use crate::resource::{Api, meta};
 
 /// What upstream's admission adds to pods.
@@ -155,7 +154,7 @@ pub(super) async fn explain(api: &Api, pod: &Value, change: &mut Change) -> Resu
         "lastTimestamp": now,
         "count": 1,
     });
-    defaults::fill(events, &mut event);
+    defaulting::fill(events, &mut event);
     let lease = api.registry.lease(events.ttl).await?;
     let key = events.key(namespace, &event_name);
     change.put(&key, stored::keep(events, &event), lease);

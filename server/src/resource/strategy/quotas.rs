@@ -3,17 +3,16 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_machinery::admission::limits;
-use holdfast_machinery::admission::quota::{self, Refusal};
-use holdfast_machinery::custom::in_place;
+use holdfast_machinery::admission::resourcequota::Refusal;
+use holdfast_machinery::admission::{limitranger, resourcequota};
+use holdfast_machinery::apiextensions::in_place;
 use holdfast_machinery::json::Value;
-use holdfast_machinery::kind::Kind;
-use holdfast_machinery::status::Status;
+use holdfast_machinery::meta::status::Status;
+use holdfast_machinery::scheme::kind::Kind;
 
 use super::objects;
 use crate::resource::access::Plugin;
-use crate::resource::objects::Change;
-use crate::resource::objects::stored;
+use crate::resource::objects::{Change, stored};
 use crate::resource::{Api, meta};
 
 fn ranges(api: &Api, namespace: &str) -> Result<Vec<Value>, Status> {
@@ -27,7 +26,7 @@ fn ranges(api: &Api, namespace: &str) -> Result<Vec<Value>, Status> {
 /// Gives a pod the limits that it does not set itself.
 pub(super) fn limit(api: &Api, namespace: &str, pod: &mut Value) -> Result<(), Status> {
     for range in ranges(api, namespace)? {
-        limits::apply_limits(&range, pod);
+        limitranger::apply_limits(&range, pod);
     }
     Ok(())
 }
@@ -35,7 +34,8 @@ pub(super) fn limit(api: &Api, namespace: &str, pod: &mut Value) -> Result<(), S
 /// Whether an object is within the limits of its namespace.
 pub(super) fn check_limits(api: &Api, kind: &Kind, object: &Value) -> Result<(), Status> {
     for range in ranges(api, meta::text(object, "namespace"))? {
-        limits::check_limits(&range, kind, object).map_err(|why| forbidden(kind, object, &why))?;
+        limitranger::check_limits(&range, kind, object)
+            .map_err(|why| forbidden(kind, object, &why))?;
     }
     Ok(())
 }
@@ -59,14 +59,14 @@ pub(super) fn charge(
     let quotas = api.kind("", "v1", "resourcequotas");
     for held in objects(api, &api.registry.reader().view(), quotas, namespace)? {
         let mut held = held?;
-        if !quota::counts(&held, kind) {
+        if !resourcequota::counts(&held, kind) {
             continue;
         }
         let revision = meta::text(&held, "resourceVersion").parse().unwrap_or(0);
-        let mut admitted = quota::admit(&held, kind, old, object);
+        let mut admitted = resourcequota::admit(&held, kind, old, object);
         if matches!(admitted, Err(Refusal::Uncounted(_))) {
             held["status"] = recounted(api, namespace, &held)?;
-            admitted = quota::admit(&held, kind, old, object);
+            admitted = resourcequota::admit(&held, kind, old, object);
         }
         match admitted {
             Ok(None) => {}
@@ -91,7 +91,7 @@ pub(crate) fn recounted(api: &Api, namespace: &str, held: &Value) -> Result<Valu
     // A kind that is served in two versions is stored only once.
     let kinds = catalogue.kinds.all().iter();
     let kinds = kinds.filter(|kind| {
-        kind.namespaced && quota::counts(held, kind) && seen.insert(kind.key(namespace, ""))
+        kind.namespaced && resourcequota::counts(held, kind) && seen.insert(kind.key(namespace, ""))
     });
     let kinds: Vec<_> = kinds.map(in_place).collect();
     let mut found = Vec::new();
@@ -103,7 +103,7 @@ pub(crate) fn recounted(api: &Api, namespace: &str, held: &Value) -> Result<Valu
         let object = object.map_err(|error| failure = Some(error)).ok()?;
         Some((kind, object))
     });
-    let mut status = quota::recount(held, decoded);
+    let mut status = resourcequota::recount(held, decoded);
     if let Some(error) = failure {
         return Err(error);
     }

@@ -7,10 +7,9 @@ use std::collections::{BTreeSet, HashMap};
 use std::net::Ipv4Addr;
 
 use holdfast_machinery::json::{Value, json};
-use holdfast_machinery::status::{Fault, FieldError, Status};
+use holdfast_machinery::meta::status::{Fault, FieldError, Status};
 
-use crate::resource::objects::Change;
-use crate::resource::objects::stored;
+use crate::resource::objects::{Change, stored};
 use crate::resource::{Api, meta};
 
 /// The network for the addresses of services.

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use holdfast_machinery::custom::{follow_rules, in_place};
+use holdfast_machinery::apiextensions::{follow_rules, in_place};
 use holdfast_machinery::json::{Value, json};
-use holdfast_machinery::kind::Kind;
-use holdfast_machinery::status::Status;
-use holdfast_machinery::{admission, validate};
+use holdfast_machinery::meta::status::Status;
+use holdfast_machinery::scheme::kind::Kind;
+use holdfast_machinery::validation;
 
 use super::{Outcome, Plan};
 use crate::resource::objects::Change;
@@ -46,7 +46,7 @@ impl Api {
         let key = kind.key(&request.target.namespace, &name);
         // What the object depends on is read here. The transaction checks that it is still the same.
         strategy::creating(self, request, object, &mut change)?;
-        let mut errors = validate::created(kind, object);
+        let mut errors = validation::created(kind, object);
         if let Some(known) = &kind.custom {
             follow_rules(known, object, None, &mut errors);
         }
@@ -57,7 +57,7 @@ impl Api {
         if is_certain && !is_generated {
             self.check_free(kind, &key, &name)?;
         }
-        warnings.extend(admission::warnings::warnings(kind, object, None));
+        warnings.extend(validation::warnings::warnings(kind, object, None));
         Ok(Plan {
             key,
             current: None,

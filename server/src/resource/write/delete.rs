@@ -1,10 +1,10 @@
 //! Delete: at once, or when nothing holds the object any more.
 
-use holdfast_machinery::decode::decode;
 use holdfast_machinery::json::{Value, json};
-use holdfast_machinery::kind::Kind;
-use holdfast_machinery::schema::Schemas;
-use holdfast_machinery::status::{About, Fault, FieldError, Status};
+use holdfast_machinery::meta::status::{About, Fault, FieldError, Status};
+use holdfast_machinery::scheme::kind::Kind;
+use holdfast_machinery::scheme::schema::Schemas;
+use holdfast_machinery::serializer::decode::decode;
 use http::StatusCode;
 
 use super::{Edit, Outcome};
@@ -151,7 +151,7 @@ impl Api {
             match self.write(&one, Edit::Delete(deletion)).await {
                 Ok(_) => {}
                 // Somebody else has deleted it.
-                Err(gone) if gone.reason == holdfast_machinery::status::Reason::NotFound => {}
+                Err(gone) if gone.reason == holdfast_machinery::meta::status::Reason::NotFound => {}
                 Err(error) => return Err(error),
             }
         }

@@ -1,10 +1,10 @@
 //! Makes the new object from what the client sent: the edit itself, then the defaults, then the owners of fields.
 
+use holdfast_machinery::fieldmanager::{Converted, Halt, Writer};
 use holdfast_machinery::json::Value;
-use holdfast_machinery::kind::Kind;
-use holdfast_machinery::owned::{Converted, Halt, Writer};
-use holdfast_machinery::status::Status;
-use holdfast_machinery::validate;
+use holdfast_machinery::meta::status::Status;
+use holdfast_machinery::scheme::kind::Kind;
+use holdfast_machinery::validation;
 
 use super::create::{check_place, wipe};
 use super::delete::Deletion;
@@ -84,7 +84,7 @@ impl Sent {
     fn new(kind: &Kind, mut value: Value) -> Result<Self, Status> {
         stored::complete(kind, &mut value)?;
         let owners = stored::take_owners(&mut value);
-        let errors = owners.as_ref().map(validate::owners).unwrap_or_default();
+        let errors = owners.as_ref().map(validation::owners).unwrap_or_default();
         if !errors.is_empty() {
             return Err(meta::invalid(kind, meta::text(&value, "name"), &errors));
         }

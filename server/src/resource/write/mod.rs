@@ -15,15 +15,14 @@ mod update;
 use std::sync::Arc;
 
 use holdfast_machinery::json::Value;
-use holdfast_machinery::kind::Kind;
-use holdfast_machinery::status::Status;
-use holdfast_machinery::{custom, owned};
+use holdfast_machinery::meta::status::Status;
+use holdfast_machinery::scheme::kind::Kind;
+use holdfast_machinery::{apiextensions, fieldmanager};
 use http::StatusCode;
 use tokio::sync::OwnedSemaphorePermit;
 
 pub(crate) use self::delete::Deletion;
 pub(crate) use self::edit::Edit;
-
 use self::edit::Sent;
 use self::patch::Patch;
 use super::objects::Change;
@@ -296,7 +295,7 @@ impl Api {
             warnings.extend(update::settle(self, request, &old.value, &mut new.value)?);
             drop_applied_nulls(kind, edit, &mut new.value)?;
         }
-        let is_same = new.value == old.value && owned::are_same(&new.owners, &old.owners);
+        let is_same = new.value == old.value && fieldmanager::are_same(&new.owners, &old.owners);
         let outcome = if is_same && !(is_of_client && self.registry.is_outdated(kind, &key)?) {
             new = old;
             Outcome::Same
@@ -380,7 +379,7 @@ impl Api {
 /// generations see them, and readers do not.
 fn drop_applied_nulls(kind: &Kind, edit: Edit<'_>, object: &mut Value) -> Result<(), Status> {
     if let (Edit::Apply, Some(known)) = (edit, &kind.custom) {
-        *object = custom::conform(known, object.take())?.value;
+        *object = apiextensions::conform(known, object.take())?.value;
     }
     Ok(())
 }

@@ -1,11 +1,11 @@
 //! Patches and applied objects, as clients send them.
 
-use holdfast_machinery::custom;
-use holdfast_machinery::decode::{Media, conform, decode, restore};
+use holdfast_machinery::apiextensions;
 use holdfast_machinery::json::Value;
+use holdfast_machinery::meta::status::{About, Fault, FieldError, Status};
 use holdfast_machinery::patch::{self, PatchType};
-use holdfast_machinery::schema::Schemas;
-use holdfast_machinery::status::{About, Fault, FieldError, Status};
+use holdfast_machinery::scheme::schema::Schemas;
+use holdfast_machinery::serializer::decode::{Media, conform, decode, restore};
 
 use crate::resource::request::{Request, mismatch};
 
@@ -19,7 +19,7 @@ pub(super) fn applied(request: &Request, warnings: &mut Vec<String>) -> Result<V
     request
         .judge(decoded.faults, warnings)
         .map_err(|why| Status::bad_request(format!("error strict decoding patch: {why}")))?;
-    custom::settle_numbers(&mut decoded.value);
+    apiextensions::settle_numbers(&mut decoded.value);
     Ok(decoded.value)
 }
 
@@ -128,7 +128,7 @@ impl Patch {
         let Some(custom) = &request.kind.custom else {
             return Ok(new);
         };
-        let decoded = match custom::conform(custom, new.clone()) {
+        let decoded = match apiextensions::conform(custom, new.clone()) {
             Ok(decoded) => decoded,
             Err(error) => return Err((new, error.message)),
         };

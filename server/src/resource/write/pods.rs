@@ -1,9 +1,8 @@
 //! Subresources that act on a pod when a client creates them: `binding` chooses its node, `eviction` deletes it.
 
-use http::StatusCode;
-
 use holdfast_machinery::json::{Value, json};
-use holdfast_machinery::status::{About, Reason, Status};
+use holdfast_machinery::meta::status::{About, Reason, Status};
+use http::StatusCode;
 
 use super::Edit;
 use super::create::check_place;

@@ -1,12 +1,11 @@
 //! The subresource `scale`: the number of replicas, in the same form for every kind.
 
-use holdfast_machinery::custom::Scale;
-
+use holdfast_machinery::apiextensions::Scale;
+use holdfast_machinery::fieldmanager;
 use holdfast_machinery::json::{Map, Value, json};
-use holdfast_machinery::kind::Kind;
-use holdfast_machinery::owned;
-use holdfast_machinery::selector::labels::Labels;
-use holdfast_machinery::status::{Fault, FieldError, Status};
+use holdfast_machinery::meta::selector::labels::Labels;
+use holdfast_machinery::meta::status::{Fault, FieldError, Status};
+use holdfast_machinery::scheme::kind::Kind;
 
 use super::edit::{Edit, Sent};
 use crate::resource::objects::stored::Object;
@@ -39,7 +38,7 @@ impl Api {
         let kind = &request.kind;
         let mut before = Object {
             value: scale_of(kind, &old.value),
-            owners: owned::to_scale(kind, &old.owners).into(),
+            owners: fieldmanager::to_scale(kind, &old.owners).into(),
         };
         let places = custom_places(kind);
         if places.is_some_and(|places| at(&old.value, &places.wanted).is_null()) {
@@ -78,7 +77,7 @@ impl Api {
         }
         Ok(Object {
             value,
-            owners: owned::from_scale(kind, &old.owners, &wanted.owners).into(),
+            owners: fieldmanager::from_scale(kind, &old.owners, &wanted.owners).into(),
         })
     }
 }

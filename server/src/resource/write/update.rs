@@ -1,10 +1,11 @@
 //! What happens to a changed object before it is written: preconditions, fields that must stay, and rules.
 
-use holdfast_machinery::admission::warnings;
 use holdfast_machinery::json::{Text, Value, json};
-use holdfast_machinery::kind::Kind;
-use holdfast_machinery::status::{Fault, FieldError, Status};
-use holdfast_machinery::{custom, defaults, owned, validate};
+use holdfast_machinery::meta::status::{Fault, FieldError, Status};
+use holdfast_machinery::scheme::defaulting;
+use holdfast_machinery::scheme::kind::Kind;
+use holdfast_machinery::validation::warnings;
+use holdfast_machinery::{apiextensions, fieldmanager, validation};
 
 use crate::resource::request::Request;
 use crate::resource::{Api, meta, strategy};
@@ -26,17 +27,17 @@ pub(super) fn settle(
     strategy::merging(api, kind, old, new, subresource);
     // The defaults of a job come from its uid, which the client may have left out.
     if kind.kind == "Job" {
-        defaults::fill(kind, new);
+        defaulting::fill(kind, new);
     }
-    defaults::prepare_update(kind, new, old);
+    defaulting::prepare_update(kind, new, old);
     if !matches!(subresource, "status" | "binding") {
         count(kind, old, new);
     }
-    let mut errors = validate::updated(kind, new, old, subresource);
+    let mut errors = validation::updated(kind, new, old, subresource);
     let tolerated = kind
         .custom
         .as_ref()
-        .map(|known| custom::follow_rules(known, new, Some(old), &mut errors));
+        .map(|known| apiextensions::follow_rules(known, new, Some(old), &mut errors));
     let mut found = tolerated.unwrap_or_default();
     if !errors.is_empty() {
         return Err(meta::invalid(kind, &request.target.name, &errors));
@@ -141,7 +142,7 @@ fn merge(kind: &Kind, old: &Value, new: &mut Value, subresource: &str) {
         };
     }
     metadata.remove("selfLink");
-    owned::reset_metadata(kind, subresource, &old["metadata"], metadata);
+    fieldmanager::reset_metadata(kind, subresource, &old["metadata"], metadata);
     let (Some(fields), Some(before)) = (new.as_object_mut(), old.as_object()) else {
         return;
     };

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use holdfast_machinery::decode::{Media, decode};
-use holdfast_machinery::schema::Schemas;
+use holdfast_machinery::scheme::schema::Schemas;
+use holdfast_machinery::serializer::decode::{Media, decode};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};

@@ -10,10 +10,9 @@ use std::sync::Arc;
 
 use super::{Machine, Options};
 use crate::engine::{Batch, Family, StateEngine, Step};
-use crate::entry::LogId;
-use crate::error::StoreError;
-use crate::layout;
-use crate::snapshot;
+use crate::types::entry::LogId;
+use crate::types::error::StoreError;
+use crate::{schema, snapshot};
 
 impl Machine {
     /// Replaces everything with what `source` holds, as one engine batch, and makes it durable.
@@ -116,7 +115,7 @@ impl Machine {
 fn mark(batch: &mut Batch, applied: LogId) {
     batch.put(
         Family::Meta,
-        |out| out.extend_from_slice(layout::META_INSTALLED),
-        |out| layout::put_log_id(out, applied),
+        |out| out.extend_from_slice(schema::META_INSTALLED),
+        |out| schema::put_log_id(out, applied),
     );
 }

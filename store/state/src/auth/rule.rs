@@ -9,7 +9,7 @@ use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_proto::etcd::etcdserverpb::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
 
 use super::{Account, Auth, Denial};
-use crate::leases::Leases;
+use crate::lease::Leases;
 
 /// In whose name something is asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -254,7 +254,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::leases::Term;
+    use crate::lease::Term;
 
     /// `root`; `ann`, who reads and writes `a..c`, and also reads `x`; `bob` without roles.
     fn auth() -> Auth {

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 
 use super::{Batch, Edit, Family, StateEngine, Step, Visitor};
-use crate::error::StoreError;
-use crate::layout;
 use crate::mvcc::retention::Retention;
+use crate::schema;
 use crate::snapshot::{Checkpoint, image};
+use crate::types::error::StoreError;
 
 type Map = BTreeMap<Vec<u8>, Arc<[u8]>>;
 
@@ -162,8 +162,8 @@ impl StateEngine for MemoryEngine {
                 image::put_item(&mut image, family, key, value);
             }
         }
-        let name = state.flushed[Family::Meta as usize].get(layout::META_STATE);
-        let name = name.map(|stored| layout::state(stored)).transpose()?;
+        let name = state.flushed[Family::Meta as usize].get(schema::META_STATE);
+        let name = name.map(|stored| schema::state(stored)).transpose()?;
         Checkpoint::of_image(image, name)
     }
 

@@ -5,8 +5,8 @@ use std::path::Path;
 use super::Family;
 /// Nobody gets one from here. The same code compiles with and without RocksDB because this type is there.
 pub use super::memory::MemoryEngine as RocksEngine;
-use crate::error::StoreError;
 use crate::snapshot::SnapshotName;
+use crate::types::error::StoreError;
 
 /// Memory that the engine may take, and how it writes.
 #[derive(Clone, Debug, Default)]

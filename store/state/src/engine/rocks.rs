@@ -18,10 +18,10 @@ use rocksdb::{
 };
 
 use super::{Batch, Edit, Family, StateEngine, Step, Verified, VerifyFrom, Visitor, place};
-use crate::error::StoreError;
-use crate::layout;
 use crate::mvcc::retention::Retention;
+use crate::schema;
 use crate::snapshot::{self, Checkpoint, SnapshotName};
+use crate::types::error::StoreError;
 
 /// A file is rewritten soon if among this many items in a row ...
 const DELETIONS_WINDOW: usize = 4096;
@@ -76,7 +76,7 @@ impl RocksEngine {
             if family == Family::Kv {
                 settings.set_compaction_filter_factory(Filters(horizon.clone()));
             }
-            ColumnFamilyDescriptor::new(layout::name(family), settings)
+            ColumnFamilyDescriptor::new(schema::name(family), settings)
         });
         let db = DB::open_cf_descriptors(&database_options(options), folder, families)
             .map_err(|error| open_error(error, folder))?;
@@ -97,7 +97,7 @@ impl RocksEngine {
         let block_cache = Cache::new_lru_cache(options.block_cache_bytes);
         let families = Family::ALL.map(|family| {
             let settings = family_options(family, options, &block_cache);
-            ColumnFamilyDescriptor::new(layout::name(family), settings)
+            ColumnFamilyDescriptor::new(schema::name(family), settings)
         });
         let mut database = database_options(options);
         database.create_if_missing(false);
@@ -125,7 +125,7 @@ impl RocksEngine {
 
     fn family(&self, family: Family) -> &ColumnFamily {
         self.db
-            .cf_handle(layout::name(family))
+            .cf_handle(schema::name(family))
             .expect("open() opens every family")
     }
 

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 
 use super::{Batch, Family, StateEngine, Verified, VerifyFrom, Visitor};
-use crate::error::StoreError;
-use crate::reader::View;
+use crate::mvcc::reader::View;
 use crate::snapshot::Checkpoint;
+use crate::types::error::StoreError;
 
 /// The engine of the newest view, whichever that is.
 ///

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 
 use super::room::{ANSWER_BYTES, KEY_BYTES};
-use crate::record::{Record, Tip};
+use crate::types::record::{Record, Tip};
 
 /// The first records of a sort by value, as many as the limit wants, of those added so far.
 pub(super) struct First {

@@ -9,12 +9,12 @@ use std::sync::Arc;
 use holdfast_proto::etcd::etcdserverpb::RangeRequest;
 use holdfast_proto::etcd::etcdserverpb::range_request::SortTarget;
 
+use super::pins::Pin;
 use super::range::{self, Interval, RangeTotals, Selection, Wish, full};
+use super::reader::View;
 use crate::engine::{StateEngine, Step};
-use crate::error::StoreError;
-use crate::pins::Pin;
-use crate::reader::View;
-use crate::record::{Record, Tip};
+use crate::types::error::StoreError;
+use crate::types::record::{Record, Tip};
 
 /// Bytes of a page, unless one record alone is longer.
 const PAGE_BYTES: u64 = 1 << 20;
@@ -138,7 +138,7 @@ impl Chosen {
             let Some(tip) = tips.get(records.len()) else {
                 return Ok(Step::Stop);
             };
-            let (_, _, record) = crate::layout::kv_value(stored)?;
+            let (_, _, record) = crate::schema::kv_value(stored)?;
             // A filter may have left keys out.
             if record.key() == tip.key() {
                 records.push(record);

@@ -5,7 +5,7 @@
 use holdfast_proto::etcd::etcdserverpb::{CompactionRequest, CompactionResponse};
 
 use super::writer::{Writer, header};
-use crate::answer::Refusal;
+use crate::types::response::Refusal;
 
 impl Writer<'_> {
     /// Checks and carries out a compaction.

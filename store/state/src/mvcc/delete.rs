@@ -4,8 +4,8 @@ use holdfast_proto::etcd::etcdserverpb::{DeleteRangeRequest, DeleteRangeResponse
 
 use super::range::{Selection, full};
 use super::writer::Writer;
-use crate::error::StoreError;
-use crate::record::Tip;
+use crate::types::error::StoreError;
+use crate::types::record::Tip;
 
 impl Writer<'_> {
     /// Carries out a range delete, or nothing of it if there is no room for its answer.

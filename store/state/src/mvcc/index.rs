@@ -14,7 +14,7 @@ use smallvec::SmallVec;
 
 use crate::mvcc::heads::{Heads, WIDTH, common_len};
 use crate::mvcc::range::Interval;
-use crate::record::Tip;
+use crate::types::record::Tip;
 
 /// How full [`Builder`] leaves nodes, so that the first inserts do not split them all.
 const BUILT: usize = 28;
@@ -640,7 +640,7 @@ mod tests {
     use rand::{Rng, SeedableRng};
 
     use super::*;
-    use crate::record::{Fields, Record};
+    use crate::types::record::{Fields, Record};
 
     type Model = BTreeMap<Vec<u8>, i64>;
 

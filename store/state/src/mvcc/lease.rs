@@ -6,11 +6,11 @@ use holdfast_proto::etcd::etcdserverpb::{
 };
 
 use super::writer::Writer;
-use crate::answer::Refusal;
 use crate::engine::Family;
-use crate::layout;
-use crate::leases::{LeaseChange, Term};
-use crate::level;
+use crate::lease::{LeaseChange, Term};
+use crate::schema;
+use crate::types::feature_level;
+use crate::types::response::Refusal;
 
 impl Writer<'_> {
     /// Adds a lease, for the entry at `index`.
@@ -20,7 +20,7 @@ impl Writer<'_> {
         index: u64,
     ) -> Result<LeaseGrantResponse, Refusal> {
         let (id, ttl) = (request.id, request.ttl);
-        let generation = if self.level >= level::LEASE_GENERATIONS {
+        let generation = if self.level >= feature_level::LEASE_GENERATIONS {
             index
         } else {
             0
@@ -62,7 +62,7 @@ impl Writer<'_> {
             self.delete(key);
         }
         self.batch
-            .delete(Family::Meta, |out| layout::put_lease_key(out, id));
+            .delete(Family::Meta, |out| schema::put_lease_key(out, id));
         self.lease_changes.push(LeaseChange::Ended { id });
         Ok(LeaseRevokeResponse {
             header: self.header(),
@@ -83,8 +83,8 @@ impl Writer<'_> {
     fn put_lease(&mut self, id: i64, term: Term) {
         self.batch.put(
             Family::Meta,
-            |out| layout::put_lease_key(out, id),
-            |out| layout::put_lease(out, id, term),
+            |out| schema::put_lease_key(out, id),
+            |out| schema::put_lease(out, id, term),
         );
     }
 }

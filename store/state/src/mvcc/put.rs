@@ -4,8 +4,8 @@ use holdfast_proto::etcd::etcdserverpb::{PutRequest, PutResponse};
 
 use super::range::full;
 use super::writer::Writer;
-use crate::answer::Refusal;
-use crate::error::StoreError;
+use crate::types::error::StoreError;
+use crate::types::response::Refusal;
 
 impl Writer<'_> {
     /// Checks and carries out a put.

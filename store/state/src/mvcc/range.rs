@@ -9,13 +9,14 @@ use holdfast_proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
 use super::by_value::First;
 use super::index::Index;
 use super::pace::Pace;
+use super::retained::Retained;
 use super::room::Room;
-use crate::answer::Refusal;
 use crate::engine::{Family, StateEngine, Step};
-use crate::error::StoreError;
-use crate::layout::{self, Op};
-use crate::record::{Record, Tip};
-use crate::retained::Retained;
+use crate::schema;
+use crate::schema::Op;
+use crate::types::error::StoreError;
+use crate::types::record::{Record, Tip};
+use crate::types::response::Refusal;
 
 /// Stripped values that one range, or one compare, reads key by key before it switches to a scan.
 pub(super) const POINT_READS: usize = 16;
@@ -124,14 +125,14 @@ impl<'a> Selection<'a> {
         let (mut from, mut to) = (Vec::new(), Vec::new());
         match *self {
             Self::Key(key) => {
-                layout::put_kv_prefix(&mut from, key);
-                layout::put_kv_after(&mut to, key);
+                schema::put_kv_prefix(&mut from, key);
+                schema::put_kv_after(&mut to, key);
                 (from, Some(to))
             }
             Self::Interval(Interval { start, end }) => {
-                layout::put_kv_bound(&mut from, start);
+                schema::put_kv_bound(&mut from, start);
                 let to = end.map(|end| {
-                    layout::put_kv_bound(&mut to, end);
+                    schema::put_kv_bound(&mut to, end);
                     to
                 });
                 (from, to)
@@ -377,7 +378,7 @@ fn past(
     paced_versions(source.engine, selection, revision, pace, &mut |stored| {
         count += 1;
         if tips.len() < wanted {
-            let record = layout::kv_value(stored)?.2;
+            let record = schema::kv_value(stored)?.2;
             kept += record.encoded().len();
             let tip = Tip::from(record);
             tips.push(if is_bare || kept > KEPT_BYTES {
@@ -588,7 +589,7 @@ impl<'a> Emitter<'a> {
         stored: &[u8],
         visit: &mut dyn FnMut(&Record),
     ) -> Result<(), StoreError> {
-        let (_, _, encoded) = layout::kv_parts(stored)?;
+        let (_, _, encoded) = schema::kv_parts(stored)?;
         if self.source.tips.is_some() || self.keys_only {
             let tip = Tip::from(Record::from_encoded(encoded)?);
             let bare = tip.strip(&mut self.scratch);
@@ -607,10 +608,10 @@ pub(crate) fn full(engine: &dyn StateEngine, tip: &Tip) -> Result<Record, StoreE
         return Ok(record.clone());
     }
     let mut stored_key = Vec::with_capacity(tip.key().len() + 16);
-    layout::put_kv_key(&mut stored_key, tip.key(), tip.mod_revision());
+    schema::put_kv_key(&mut stored_key, tip.key(), tip.mod_revision());
     let mut found = None;
     engine.get(Family::Kv, &stored_key, &mut |stored| {
-        found = Some(layout::kv_value(stored))
+        found = Some(schema::kv_value(stored))
     })?;
     match found.transpose()? {
         Some((Op::Put, _, record)) => Ok(record),
@@ -652,7 +653,7 @@ pub(super) fn paced_versions(
                 return Step::Stop;
             }
             let step = (|| {
-                let found = layout::split_kv_key(stored_key)?;
+                let found = schema::split_kv_key(stored_key)?;
                 let key = found.escaped;
                 if key == done {
                     steps += 1;
@@ -680,7 +681,7 @@ pub(super) fn paced_versions(
                 steps = 0;
                 done.clear();
                 done.extend_from_slice(key);
-                match layout::kv_op(stored)? {
+                match schema::kv_op(stored)? {
                     Op::Put => visit(stored),
                     Op::Delete => Ok(Step::Next),
                 }

@@ -9,9 +9,9 @@ use holdfast_proto::etcd::etcdserverpb::{
 use super::range::{self, RangeTotals, Source};
 use super::txn::{self, Path, PathStep};
 use super::writer::header;
-use crate::answer::Refusal;
-use crate::error::StoreError;
-use crate::record::Record;
+use crate::types::error::StoreError;
+use crate::types::record::Record;
+use crate::types::response::Refusal;
 
 /// The lowest past revision that a range of a transaction names, on whatever branch.
 pub(crate) fn lowest_revision(request: &TxnRequest) -> Option<i64> {

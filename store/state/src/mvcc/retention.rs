@@ -1,6 +1,6 @@
 //! Which versions compaction gives up: what an engine may drop of a key when it rewrites some of its versions.
 
-use crate::layout;
+use crate::schema;
 
 /// Goes over items of family `kv` in their order, newest version of a key first, and decides about each.
 ///
@@ -28,7 +28,7 @@ impl Retention {
 
     /// Whether an item stays. An item that cannot be understood stays, so that its next reader reports it.
     pub(crate) fn keeps(&mut self, stored_key: &[u8]) -> bool {
-        let Ok(found) = layout::split_kv_key(stored_key) else {
+        let Ok(found) = schema::split_kv_key(stored_key) else {
             return true;
         };
         let revision = found.mod_revision;
@@ -55,16 +55,16 @@ impl Retention {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::layout::Op;
-    use crate::record::{Fields, Record};
+    use crate::schema::Op;
+    use crate::types::record::{Fields, Record};
 
     type Item = (Vec<u8>, Vec<u8>);
 
     fn item(key: &[u8], revision: i64, superseded: Option<u32>, op: Op) -> Item {
         let mut stored_key = Vec::new();
         match superseded {
-            Some(sub) => layout::put_superseded_kv_key(&mut stored_key, key, revision, sub),
-            None => layout::put_kv_key(&mut stored_key, key, revision),
+            Some(sub) => schema::put_superseded_kv_key(&mut stored_key, key, revision, sub),
+            None => schema::put_kv_key(&mut stored_key, key, revision),
         }
         let record = match op {
             Op::Put => Record::new(&Fields {
@@ -78,7 +78,7 @@ mod tests {
             Op::Delete => Record::tombstone(&mut Vec::new(), key, revision),
         };
         let mut stored = Vec::new();
-        layout::put_kv_value(&mut stored, op, 0, &record);
+        schema::put_kv_value(&mut stored, op, 0, &record);
         (stored_key, stored)
     }
 

@@ -15,11 +15,11 @@ use super::range::{
     self, Interval, POINT_READS, RangeTotals, Selection, Source, full, paced_versions,
 };
 use super::writer::{Writer, header};
-use crate::answer::Refusal;
 use crate::engine::Step;
-use crate::error::StoreError;
-use crate::layout;
-use crate::record::{Record, Tags, Tip};
+use crate::schema;
+use crate::types::error::StoreError;
+use crate::types::record::{Record, Tags, Tip};
+use crate::types::response::Refusal;
 
 /// The branch that the compares chose, nested transactions included.
 pub(super) struct Path<'a> {
@@ -264,7 +264,7 @@ fn values_hold(
         source.revision,
         source.pace,
         &mut |stored| {
-            let record = layout::kv_value(stored)?.2;
+            let record = schema::kv_value(stored)?.2;
             // A key that the batch has deleted has no tip.
             while holds && let Some(tip) = tips.next_if(|tip| tip.key() <= record.key()) {
                 holds = check(tip, Some(&record))?;

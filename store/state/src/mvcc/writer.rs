@@ -8,19 +8,20 @@ use holdfast_proto::command::auth_change::Change as AuthChange;
 use holdfast_proto::command::member_change::Change as MemberChange;
 use holdfast_proto::etcd::etcdserverpb::{AlarmRequest, AlarmResponse, ResponseHeader};
 
+use super::double_buffer::Twin;
+use super::history::{Change, ChangeSet, Previous};
 use super::range::Source;
 use super::room::Room;
-use super::twin::Twin;
-use crate::alarm::Alarms;
-use crate::answer::{Answer, Refusal};
 use crate::auth::{Auth, Caller, Denial, Edit, LoginChange, has_no_password};
+use crate::cluster::alarms::Alarms;
+use crate::cluster::members::Members;
 use crate::engine::{Batch, Family, StateEngine};
-use crate::history::{Change, ChangeSet, Previous};
-use crate::layout::{self, AuthItem, Op, Stamp};
-use crate::leases::{LeaseChange, Leases};
-use crate::level;
-use crate::members::Members;
-use crate::record::{Fields, Record, Tags, Tip};
+use crate::lease::{LeaseChange, Leases};
+use crate::schema;
+use crate::schema::{AuthItem, Op, Stamp};
+use crate::types::feature_level;
+use crate::types::record::{Fields, Record, Tags, Tip};
+use crate::types::response::{Answer, Refusal};
 
 /// Evaluates commands one after the other; each sees what those before it did.
 pub(crate) struct Writer<'a> {
@@ -133,7 +134,7 @@ impl Writer<'_> {
             batch.put(
                 Family::Tip,
                 |out| out.extend_from_slice(key),
-                |out| layout::put_tip_value(out, &tags),
+                |out| schema::put_tip_value(out, &tags),
             );
             Tip::from(record)
         });
@@ -166,8 +167,8 @@ impl Writer<'_> {
         if has_changed {
             self.batch.put(
                 Family::Meta,
-                |out| out.extend_from_slice(layout::META_ALARMS),
-                |out| layout::put_alarms(out, &changed),
+                |out| out.extend_from_slice(schema::META_ALARMS),
+                |out| schema::put_alarms(out, &changed),
             );
             *self.alarms = Arc::new(changed);
         }
@@ -183,8 +184,8 @@ impl Writer<'_> {
         if changed.change(change)? {
             self.batch.put(
                 Family::Meta,
-                |out| out.extend_from_slice(layout::META_MEMBERS),
-                |out| layout::put_members(out, &changed),
+                |out| out.extend_from_slice(schema::META_MEMBERS),
+                |out| schema::put_members(out, &changed),
             );
             *self.members = Arc::new(changed);
         }
@@ -193,8 +194,8 @@ impl Writer<'_> {
 
     /// Raises the cluster's level to that of an entry, if it is higher.
     pub(crate) fn rise(&mut self, level: u32) {
-        if self.level < level::USERS
-            && level >= level::USERS
+        if self.level < feature_level::USERS
+            && level >= feature_level::USERS
             && let Some(switch) = self.auth.switch()
         {
             // It was read as off, but may be stored as on.
@@ -206,7 +207,7 @@ impl Writer<'_> {
     fn put_auth_item(&mut self, item: &AuthItem) {
         self.batch.put(
             Family::Meta,
-            |out| layout::put_auth_key(out, item),
+            |out| schema::put_auth_key(out, item),
             |out| out.extend_from_slice(&item.value()),
         );
     }
@@ -220,7 +221,7 @@ impl Writer<'_> {
                 Edit::Put(item) => self.put_auth_item(item),
                 Edit::Remove(item) => self
                     .batch
-                    .delete(Family::Meta, |out| layout::put_auth_key(out, item)),
+                    .delete(Family::Meta, |out| schema::put_auth_key(out, item)),
             }
         }
         if !edits.is_empty() {
@@ -378,8 +379,8 @@ fn put_superseded(batch: &mut Batch, stamp: Stamp<'_>, place: usize, change: &Ch
     let (key, revision) = (record.key(), record.mod_revision());
     batch.put(
         Family::Kv,
-        |out| layout::put_superseded_kv_key(out, key, revision, sub),
-        |out| layout::put_stamped_kv_value(out, op, stamp, sub, record),
+        |out| schema::put_superseded_kv_key(out, key, revision, sub),
+        |out| schema::put_stamped_kv_value(out, op, stamp, sub, record),
     );
 }
 
@@ -387,12 +388,12 @@ fn put_version(batch: &mut Batch, op: Op, stamp: Stamp<'_>, sub: u32, record: &R
     let (key, revision) = (record.key(), record.mod_revision());
     batch.put(
         Family::Kv,
-        |out| layout::put_kv_key(out, key, revision),
-        |out| layout::put_stamped_kv_value(out, op, stamp, sub, record),
+        |out| schema::put_kv_key(out, key, revision),
+        |out| schema::put_stamped_kv_value(out, op, stamp, sub, record),
     );
     batch.put(
         Family::Log,
-        |out| layout::put_log_key(out, revision, sub),
-        |out| layout::put_log_value(out, op, key),
+        |out| schema::put_log_key(out, revision, sub),
+        |out| schema::put_log_value(out, op, key),
     );
 }

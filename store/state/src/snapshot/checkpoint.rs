@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use super::SnapshotName;
 use super::manifest::{FileEntry, IMAGE, Kind, Manifest};
 use crate::engine::place;
-use crate::error::StoreError;
+use crate::types::error::StoreError;
 
 /// Bytes of the largest chunk that is sent.
 pub const CHUNK: usize = 1 << 20;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use crate::engine::memory::MemoryEngine;
 use crate::engine::{Batch, Family, StateEngine};
-use crate::error::StoreError;
-use crate::layout::varint;
+use crate::schema::varint;
+use crate::types::error::StoreError;
 
 /// Bytes written to the engine at once.
 const BATCH_BYTES: usize = 1 << 20;

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use super::SnapshotName;
 use super::receiver::ReceiveError;
-use crate::layout::{self, varint};
+use crate::schema;
+use crate::schema::varint;
 
 /// The form in which manifests are encoded.
 const FORMAT: u64 = 1;
@@ -69,7 +70,7 @@ impl Manifest {
             },
         );
         let mut name = Vec::new();
-        layout::put_name(&mut name, &self.name);
+        schema::put_name(&mut name, &self.name);
         put_bytes(&mut out, &name);
         varint::put(&mut out, self.files.len() as u64);
         for FileEntry { name, size } in &self.files {
@@ -126,7 +127,7 @@ fn parse(rest: &mut &[u8]) -> Option<Manifest> {
         1 => Kind::Image,
         _ => return None,
     };
-    let name = layout::state(take_bytes(rest)?).ok()?;
+    let name = schema::state(take_bytes(rest)?).ok()?;
     let count = usize::try_from(varint::take(rest)?).ok()?;
     // Each file takes two bytes at least: a wrong count alone must not take memory.
     if count > rest.len() / 2 {
@@ -167,8 +168,8 @@ fn invalid(why: impl Into<String>) -> ReceiveError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::entry::{LogId, Membership};
     use crate::snapshot::StoredMembership;
+    use crate::types::entry::{LogId, Membership};
 
     fn manifest(names: &[&str]) -> Manifest {
         let applied = LogId { term: 3, index: 40 };

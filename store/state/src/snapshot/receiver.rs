@@ -10,9 +10,8 @@ use rustix::fs::statvfs;
 
 use super::manifest::{Kind, Manifest};
 use super::{SnapshotName, current, image};
-use crate::engine::StateEngine;
-use crate::engine::place;
-use crate::error::StoreError;
+use crate::engine::{StateEngine, place};
+use crate::types::error::StoreError;
 
 /// Why a snapshot is refused. The state of this node is unchanged.
 #[derive(Debug, thiserror::Error)]

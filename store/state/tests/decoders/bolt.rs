@@ -3,14 +3,13 @@
 use std::cell::Cell;
 use std::io::Cursor;
 
-use holdfast_state::bolt::BoltError;
-use holdfast_state::bolt::read::{Bucket, Database, Seen};
-use holdfast_state::bolt::write::Writer;
+use holdfast_state::backup::bolt::BoltError;
+use holdfast_state::backup::bolt::read::{Bucket, Database, Seen};
+use holdfast_state::backup::bolt::write::Writer;
+use holdfast_testkit::fuzz::fuzz_made;
 use holdfast_testkit::seed;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-
-use holdfast_testkit::fuzz::fuzz_made;
 
 type Items = Vec<(Vec<u8>, Vec<u8>)>;
 

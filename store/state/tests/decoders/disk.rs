@@ -12,35 +12,35 @@ use std::cell::Cell;
 use std::io::Cursor;
 use std::sync::Arc;
 
+use holdfast_proto::command::command::Op;
 use holdfast_proto::command::member_change::{
     Add, Bootstrap, Change, Promote, Publish, Remove, Update,
 };
-use holdfast_proto::command::{Batch as Envelope, Command, MemberChange, command::Op};
+use holdfast_proto::command::{Batch as Envelope, Command, MemberChange};
 use holdfast_proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_proto::etcd::etcdserverpb::{
     AlarmRequest, CompactionRequest, Compare, DeleteRangeRequest, Member, PutRequest, RangeRequest,
     RequestOp, TxnRequest,
 };
-use holdfast_state::bolt::read::Database;
+use holdfast_state::backup::bolt::read::Database;
+use holdfast_state::backup::import::{Beginning, ImportError, Imported};
+use holdfast_state::backup::{export, import, status};
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::engine::{Batch, Edit, Family, StateEngine, Step};
-use holdfast_state::etcd::import::{self, Beginning, ImportError, Imported};
-use holdfast_state::etcd::{export, status};
 use holdfast_state::fs::{SimFs, WalFs};
-use holdfast_state::log::{Log, LogError, LogOptions, dump};
-use holdfast_state::record::Fields;
 use holdfast_state::snapshot::{Checkpoint, FileEntry, Kind, Manifest, Receiver};
+use holdfast_state::types::record::Fields;
+use holdfast_state::wal::{Log, LogError, LogOptions, dump};
 use holdfast_state::{
     BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Machine, Membership, Options, Payload, Reader,
-    Record, StoreError, StoredMembership, Sweep, Swept, Vote, layout,
+    Record, StoreError, StoredMembership, Sweep, Swept, Vote, schema,
 };
+use holdfast_testkit::fuzz;
+use holdfast_testkit::fuzz::{fuzz, fuzz_made, write_corpus};
 use prost::Message;
 use rand::Rng;
 use rand::rngs::StdRng;
-
-use holdfast_testkit::fuzz;
-use holdfast_testkit::fuzz::{fuzz, fuzz_made, write_corpus};
 
 /// Cases of each decoder that is quick.
 const CASES: u64 = 50_000;
@@ -48,17 +48,17 @@ const CASES: u64 = 50_000;
 #[test]
 fn kv_keys() {
     fuzz("kv-key", CASES, |input| {
-        let Ok(found) = layout::split_kv_key(input) else {
+        let Ok(found) = schema::split_kv_key(input) else {
             return 0;
         };
-        let Ok(key) = layout::unescape(found.escaped) else {
+        let Ok(key) = schema::unescape(found.escaped) else {
             return 0;
         };
         // Each key has exactly one encoding.
         let mut again = Vec::new();
         match found.superseded {
-            None => layout::put_kv_key(&mut again, &key, found.mod_revision),
-            Some(sub) => layout::put_superseded_kv_key(&mut again, &key, found.mod_revision, sub),
+            None => schema::put_kv_key(&mut again, &key, found.mod_revision),
+            Some(sub) => schema::put_superseded_kv_key(&mut again, &key, found.mod_revision, sub),
         }
         assert_eq!(again, input);
         key.len()
@@ -68,15 +68,15 @@ fn kv_keys() {
 #[test]
 fn kv_values() {
     fuzz("kv-value", CASES, |input| {
-        let Ok((op, sub, record)) = layout::kv_value(input) else {
+        let Ok((op, sub, record)) = schema::kv_value(input) else {
             return 0;
         };
         let fields = record.fields();
         assert_eq!(fields.key, record.key());
         assert_eq!(fields.value, record.value());
         let mut again = Vec::new();
-        layout::put_kv_value(&mut again, op, sub, &record);
-        assert_eq!(layout::kv_value(&again).unwrap(), (op, sub, record.clone()));
+        schema::put_kv_value(&mut again, op, sub, &record);
+        assert_eq!(schema::kv_value(&again).unwrap(), (op, sub, record.clone()));
         // The bytes go out as they are: what protobuf reads in them is what the store reads.
         let seen = holdfast_proto::etcd::mvccpb::KeyValue::decode(record.encoded()).unwrap();
         assert_eq!(seen, record.to_key_value());
@@ -87,26 +87,26 @@ fn kv_values() {
 #[test]
 fn log_items_and_the_state_of_the_database() {
     fuzz("layout", CASES, |input| {
-        if let Ok((revision, sub)) = layout::log_key(input) {
+        if let Ok((revision, sub)) = schema::log_key(input) {
             let mut again = Vec::new();
-            layout::put_log_key(&mut again, revision, sub);
+            schema::put_log_key(&mut again, revision, sub);
             assert_eq!(again, input);
         }
-        if let Ok((op, key)) = layout::log_value(input) {
+        if let Ok((op, key)) = schema::log_value(input) {
             let mut again = Vec::new();
-            layout::put_log_value(&mut again, op, key);
+            schema::put_log_value(&mut again, op, key);
             assert_eq!(again, input);
         }
-        let level = layout::stored_level(input);
+        let level = schema::stored_level(input);
         assert!(level.is_err() || input.len() <= 10);
-        layout::state(input).map_or(0, |name| name.membership.membership.members.len() * 8)
+        schema::state(input).map_or(0, |name| name.membership.membership.members.len() * 8)
     });
 }
 
 #[test]
 fn tables_of_members() {
     fuzz("members", CASES, |input| {
-        let Ok(members) = layout::members(input) else {
+        let Ok(members) = schema::members(input) else {
             return 0;
         };
         assert!(members.iter().all(|member| !members.is_removed(member.id)));
@@ -437,7 +437,7 @@ fn entries(term: u64, indexes: std::ops::Range<u64>, size: usize) -> Vec<Entry> 
 }
 
 /// A callback for a write that must succeed.
-fn must() -> holdfast_state::log::Done {
+fn must() -> holdfast_state::wal::Done {
     Box::new(|result| result.unwrap())
 }
 
@@ -644,22 +644,22 @@ fn write_the_corpus() {
     write_corpus(
         "kv-key",
         &[
-            built(&|out| layout::put_kv_key(out, b"key", 5)),
-            built(&|out| layout::put_kv_key(out, b"a\0b\0\0\xff", i64::MAX)),
-            built(&|out| layout::put_kv_key(out, b"", 0)),
-            built(&|out| layout::put_superseded_kv_key(out, b"a\0", 0xffff, 3)),
+            built(&|out| schema::put_kv_key(out, b"key", 5)),
+            built(&|out| schema::put_kv_key(out, b"a\0b\0\0\xff", i64::MAX)),
+            built(&|out| schema::put_kv_key(out, b"", 0)),
+            built(&|out| schema::put_superseded_kv_key(out, b"a\0", 0xffff, 3)),
         ],
     );
     let value = |op, sub, revision| {
-        built(&|out| layout::put_kv_value(out, op, sub, &Record::new(&number_of(revision))))
+        built(&|out| schema::put_kv_value(out, op, sub, &Record::new(&number_of(revision))))
     };
     write_corpus(
         "kv-value",
         &[
-            value(layout::Op::Put, 0, 5),
-            value(layout::Op::Put, u32::MAX, i64::MAX),
-            value(layout::Op::Delete, 300, 1),
-            value(layout::Op::Put, 1, -1),
+            value(schema::Op::Put, 0, 5),
+            value(schema::Op::Put, u32::MAX, i64::MAX),
+            value(schema::Op::Delete, 300, 1),
+            value(schema::Op::Put, 1, -1),
         ],
     );
     let membership = Membership {
@@ -689,9 +689,9 @@ fn write_the_corpus() {
     let mut databases = Vec::new();
     let mut tables = Vec::new();
     let mut states = vec![
-        built(&|out| layout::put_log_key(out, 77, 3)),
-        built(&|out| layout::put_log_value(out, layout::Op::Delete, b"key")),
-        built(&|out| layout::put_level(out, FEATURE_LEVEL)),
+        built(&|out| schema::put_log_key(out, 77, 3)),
+        built(&|out| schema::put_log_value(out, schema::Op::Delete, b"key")),
+        built(&|out| schema::put_level(out, FEATURE_LEVEL)),
     ];
     apply(&mut machine, 1, Payload::Membership(membership));
     let all = commands();
@@ -700,11 +700,11 @@ fn write_the_corpus() {
         let found = |state: &[u8]| states.push(state.to_vec());
         let mut found = found;
         engine
-            .get(Family::Meta, layout::META_STATE, &mut found)
+            .get(Family::Meta, schema::META_STATE, &mut found)
             .unwrap();
         let mut found = |table: &[u8]| tables.push(table.to_vec());
         engine
-            .get(Family::Meta, layout::META_MEMBERS, &mut found)
+            .get(Family::Meta, schema::META_MEMBERS, &mut found)
             .unwrap();
         databases.push(built(&|out| put_items(out, &*engine)));
     }

@@ -4,7 +4,7 @@
 
 use holdfast_state::Entry;
 use holdfast_state::fs::SimFs;
-use holdfast_state::log::{LogError, LogOptions};
+use holdfast_state::wal::{LogError, LogOptions};
 use holdfast_testkit::seeds;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};

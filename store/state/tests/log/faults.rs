@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use holdfast_state::fs::{SimFs, WalFs};
-use holdfast_state::log::dump::{self, Content};
-use holdfast_state::log::{Log, LogError, LogOptions, Worker};
+use holdfast_state::wal::dump::Content;
+use holdfast_state::wal::{Log, LogError, LogOptions, Worker, dump};
 use holdfast_state::{Entry, Vote};
 
 use crate::common::{Results, all, entries, id, must, open, options};

@@ -9,8 +9,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use holdfast_state::fs::{SimFs, WalFs};
-use holdfast_state::log::dump::{self, Content};
-use holdfast_state::log::{Log, LogError, LogOptions, Worker};
+use holdfast_state::wal::dump::Content;
+use holdfast_state::wal::{Log, LogError, LogOptions, Worker, dump};
 use holdfast_state::{Entry, Membership, Payload, Vote};
 
 use crate::common::model::Model;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use holdfast_state::fs::{SimFs, WalFs, observed};
-use holdfast_state::log::{Log, LogError, LogOptions};
+use holdfast_state::wal::{Log, LogError, LogOptions};
 use holdfast_state::{Entry, Membership, Payload, Vote};
 
 use crate::common::{Results, all, commands, entries, entry, id, must, open, options};

@@ -13,10 +13,10 @@ use std::time::Duration;
 
 use holdfast_state::Vote;
 use holdfast_state::fs::{SimFs, WalFile, WalFs};
-use holdfast_state::log::Log;
+use holdfast_state::wal::Log;
+use holdfast_testkit::eventually;
 
 use crate::common::{Results, all, entries, options};
-use holdfast_testkit::eventually;
 
 /// A folder in which no file can be made while the disk is full. Existing files can be written: their blocks are taken.
 #[derive(Clone)]

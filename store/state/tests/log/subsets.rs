@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use holdfast_state::fs::{InDoubt, SimFs};
-use holdfast_state::log::{Log, LogOptions, Worker};
+use holdfast_state::wal::{Log, LogOptions, Worker};
 use holdfast_testkit::{from_env, seeds};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use holdfast_state::fs::{RealFs, WalFs, observed};
-use holdfast_state::log::{Log, LogOptions};
+use holdfast_state::wal::{Log, LogOptions};
 
 use crate::common::{all, entries, id, must, options};
 

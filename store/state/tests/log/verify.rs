@@ -1,7 +1,7 @@
 //! Reading closed segments again finds every flipped bit, and never blames a sound log.
 
 use holdfast_state::fs::{SimFs, WalFs};
-use holdfast_state::log::{Log, LogError, LogPlace, Worker};
+use holdfast_state::wal::{Log, LogError, LogPlace, Worker};
 
 use crate::common::{entries, must, open, options};
 

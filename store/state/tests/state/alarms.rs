@@ -9,7 +9,7 @@ use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_proto::etcd::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmResponse, AlarmType, ResponseHeader, TxnRequest,
 };
-use holdfast_state::alarm::charge;
+use holdfast_state::cluster::alarms::charge;
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::{Answer, Machine, Options, Refusal};
 use holdfast_testkit::seed;

@@ -8,10 +8,10 @@ use holdfast_proto::etcd::etcdserverpb::PutRequest;
 use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::engine::{Batch as EngineBatch, Family, StateEngine};
-use holdfast_state::error::Need;
+use holdfast_state::types::error::Need;
 use holdfast_state::{
     Answer, BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Machine, Membership, Options, Payload,
-    Refusal, StoreError, layout,
+    Refusal, StoreError, schema,
 };
 use prost::Message;
 
@@ -424,8 +424,8 @@ fn a_database_of_a_newer_level_is_refused() {
     let mut batch = EngineBatch::default();
     batch.put(
         Family::Meta,
-        |out| out.extend_from_slice(layout::META_FORMAT),
-        |out| layout::put_level(out, FEATURE_LEVEL + 1),
+        |out| out.extend_from_slice(schema::META_FORMAT),
+        |out| schema::put_level(out, FEATURE_LEVEL + 1),
     );
     engine.write(&batch).unwrap();
     let fault = Machine::open(engine, Options::default()).map(|_| ());

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use holdfast_proto::command::auth_change::Change;
-use holdfast_proto::command::{AuthChange, Batch, Command, Login, command::Op};
+use holdfast_proto::command::command::Op;
+use holdfast_proto::command::{AuthChange, Batch, Command, Login};
 use holdfast_proto::etcd::authpb::permission::Type;
 use holdfast_proto::etcd::authpb::{Permission, User, UserAddOptions};
 use holdfast_proto::etcd::etcdserverpb::{
@@ -15,9 +16,10 @@ use holdfast_proto::etcd::etcdserverpb::{
 use holdfast_state::auth::Denial;
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::engine::{Batch as EngineBatch, Family, StateEngine as _};
+use holdfast_state::types::feature_level;
 use holdfast_state::{
     Answer, BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, LoginChange, Machine, Options, Payload,
-    Refusal, layout, level,
+    Refusal, schema,
 };
 use prost::Message as _;
 
@@ -329,8 +331,8 @@ fn rights_that_old_members_do_not_enforce_are_off_on_all_members() {
     let mut batch = EngineBatch::default();
     batch.put(
         Family::Meta,
-        |out| out.extend_from_slice(layout::META_FORMAT),
-        |out| layout::put_level(out, level::OLDEST),
+        |out| out.extend_from_slice(schema::META_FORMAT),
+        |out| schema::put_level(out, feature_level::OLDEST),
     );
     engine.write(&batch).unwrap();
     let open = || Machine::open(engine.clone(), Options::default()).unwrap();

@@ -9,7 +9,7 @@ use holdfast_proto::etcd::etcdserverpb::RangeRequest;
 use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::engine::{Batch, Family, StateEngine, Step};
-use holdfast_state::{Entry, Machine, Options, Reader, Refusal, Sweep, layout};
+use holdfast_state::{Entry, Machine, Options, Reader, Refusal, Sweep, schema};
 use holdfast_testkit::seeds;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -73,7 +73,7 @@ fn a_full_compaction_drops_versions_below_the_horizon_which_never_falls() {
         let mut batch = Batch::default();
         let version = |revision| {
             let mut key = Vec::new();
-            layout::put_kv_key(&mut key, b"key", revision);
+            schema::put_kv_key(&mut key, b"key", revision);
             key
         };
         for revision in 1..=9 {
@@ -126,8 +126,8 @@ type Version = (Vec<u8>, i64, Option<u32>);
 
 fn versions(engine: &dyn StateEngine) -> BTreeSet<Version> {
     let parse = |stored: Vec<u8>| {
-        let found = layout::split_kv_key(&stored).unwrap();
-        let key = layout::unescape(found.escaped).unwrap();
+        let found = schema::split_kv_key(&stored).unwrap();
+        let key = schema::unescape(found.escaped).unwrap();
         (key, found.mod_revision, found.superseded)
     };
     stored(engine, Family::Kv).into_iter().map(parse).collect()
@@ -135,7 +135,7 @@ fn versions(engine: &dyn StateEngine) -> BTreeSet<Version> {
 
 fn log_revisions(engine: &dyn StateEngine) -> BTreeSet<i64> {
     let stored = stored(engine, Family::Log);
-    let revision = |key: &Vec<u8>| layout::log_key(key).unwrap().0;
+    let revision = |key: &Vec<u8>| schema::log_key(key).unwrap().0;
     stored.iter().map(revision).collect()
 }
 
@@ -242,7 +242,7 @@ fn a_tombstone_hides_versions_in_files_that_are_not_rewritten() {
     engine.flush().unwrap();
     sweep.raise_horizon().unwrap();
     let mut put_key = Vec::new();
-    layout::put_kv_key(&mut put_key, b"a", 2);
+    schema::put_kv_key(&mut put_key, b"a", 2);
     engine.compact(&mut |key| key != put_key);
     assert_eq!(value_at(&machine.reader(), "a", 4), Ok(None));
     apply(&mut machine, vec![Op::Put(put("b", "2"))]);

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::request_op::Request;
-use holdfast_state::dump::{self, Item, Wanted};
+use holdfast_state::backup::dump;
+use holdfast_state::backup::dump::{Item, Wanted};
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::engine::{Batch, Family, StateEngine};
-use holdfast_state::{FEATURE_LEVEL, Machine, Options, layout};
+use holdfast_state::{FEATURE_LEVEL, Machine, Options, schema};
 
 use crate::commands::{apply_one, compact, delete, put, txn};
 
@@ -174,14 +175,14 @@ fn the_dump_reports_unreadable_items_and_continues() {
     }
     // A version that is stored under the key of another one.
     let mut other = Vec::new();
-    layout::put_kv_key(&mut other, b"a", 2);
+    schema::put_kv_key(&mut other, b"a", 2);
     let mut stored = Vec::new();
     engine
         .get(Family::Kv, &other, &mut |value| stored = value.to_vec())
         .unwrap();
     batch.put(
         Family::Kv,
-        |out| layout::put_kv_key(out, b"c", 2),
+        |out| schema::put_kv_key(out, b"c", 2),
         |out| out.extend_from_slice(&stored),
     );
     engine.write(&batch).unwrap();

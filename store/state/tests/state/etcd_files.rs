@@ -6,13 +6,14 @@ use std::sync::Arc;
 use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::RangeRequest;
 use holdfast_proto::etcd::etcdserverpb::request_op::Request;
-use holdfast_state::bolt::read::Database;
-use holdfast_state::bolt::write::Writer;
+use holdfast_state::backup::bolt::read::Database;
+use holdfast_state::backup::bolt::write::Writer;
+use holdfast_state::backup::export::{ExportError, Exported};
+use holdfast_state::backup::import::{Beginning, ImportError, Imported};
+use holdfast_state::backup::{export, import, status};
 use holdfast_state::engine::memory::MemoryEngine;
-use holdfast_state::etcd::export::{self, ExportError, Exported};
-use holdfast_state::etcd::import::{self, Beginning, ImportError, Imported};
-use holdfast_state::etcd::status;
-use holdfast_state::{LogId, Machine, Options, Reader, StateEngine, StoredMembership, level};
+use holdfast_state::types::feature_level;
+use holdfast_state::{LogId, Machine, Options, Reader, StateEngine, StoredMembership};
 use holdfast_testkit::seed;
 use prost::Message as _;
 use rand::rngs::StdRng;
@@ -174,7 +175,7 @@ fn a_snapshot_of_etcd_is_imported_and_exported_again() {
     );
     let reader = machine.reader();
     let view = reader.view();
-    assert_eq!(view.level, level::OLDEST);
+    assert_eq!(view.level, feature_level::OLDEST);
     let newest = reader.range(&view, &at(0)).unwrap().unwrap();
     let found: Vec<_> = newest
         .records
@@ -220,7 +221,7 @@ fn a_state_with_rights_is_imported_at_the_level_that_logins_need() {
     let (machine, _) = imported(&file, None).unwrap();
     let view = machine.reader().view();
     assert!(view.auth.is_enabled());
-    assert_eq!(view.level, level::USERS);
+    assert_eq!(view.level, feature_level::USERS);
 }
 
 #[test]

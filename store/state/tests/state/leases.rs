@@ -9,7 +9,7 @@ use holdfast_proto::etcd::etcdserverpb::{
     LeaseCheckpoint, LeaseGrantRequest, LeaseRevokeRequest, PutRequest,
 };
 use holdfast_state::engine::memory::MemoryEngine;
-use holdfast_state::leases::{LeaseChange, Term};
+use holdfast_state::lease::{LeaseChange, Term};
 use holdfast_state::{Answer, Machine, Options, Refusal};
 
 use crate::commands::{apply, apply_one, delete, keys, put, range, read, txn};

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use holdfast_proto::command::{Batch, Command, command::Op};
+use holdfast_proto::command::command::Op;
+use holdfast_proto::command::{Batch, Command};
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::engine::{Family, StateEngine as _, Step};
-use holdfast_state::error::Need;
-use holdfast_state::level::{NEXT, OLDEST, TIMES};
-use holdfast_state::{BATCH_FORMAT, Entry, LogId, Machine, Options, Payload, StoreError, layout};
+use holdfast_state::types::error::Need;
+use holdfast_state::types::feature_level::{NEXT, OLDEST, TIMES};
+use holdfast_state::{BATCH_FORMAT, Entry, LogId, Machine, Options, Payload, StoreError, schema};
 use prost::Message as _;
 
 use crate::commands::put;
@@ -41,13 +42,13 @@ fn opened(engine: &Arc<MemoryEngine>, newest_level: u32) -> Result<Machine, Stor
 fn seen_by_old_versions(engine: &MemoryEngine) -> (Vec<u8>, Vec<u64>) {
     let (mut format, mut times) = (Vec::new(), Vec::new());
     engine
-        .get(Family::Meta, layout::META_FORMAT, &mut |stored| {
+        .get(Family::Meta, schema::META_FORMAT, &mut |stored| {
             format = stored.to_vec();
         })
         .unwrap();
     engine
         .scan(Family::Kv, &[], None, &mut |_, value, _| {
-            times.push(layout::kv_stamp(value).unwrap().time_ms);
+            times.push(schema::kv_stamp(value).unwrap().time_ms);
             Step::Next
         })
         .unwrap();

@@ -10,8 +10,9 @@ use holdfast_proto::command::member_change::{
 };
 use holdfast_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
 use holdfast_proto::etcd::etcdserverpb::{AlarmRequest, AlarmType, Member};
+use holdfast_state::backup::dump;
 use holdfast_state::engine::memory::MemoryEngine;
-use holdfast_state::{Answer, Machine, Options, Refusal, dump};
+use holdfast_state::{Answer, Machine, Options, Refusal};
 use holdfast_testkit::seed;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};

@@ -14,7 +14,7 @@ use holdfast_proto::etcd::etcdserverpb::{
     ResponseOp, TxnRequest, TxnResponse,
 };
 use holdfast_proto::etcd::mvccpb::KeyValue;
-use holdfast_state::leases::Term;
+use holdfast_state::lease::Term;
 use holdfast_state::{Answer, Refusal};
 
 pub(crate) type State = BTreeMap<Bytes, KeyValue>;

@@ -7,7 +7,7 @@ use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_proto::etcd::etcdserverpb::{RangeRequest, TxnRequest};
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::engine::{Batch, Family, StateEngine};
-use holdfast_state::{ChangeSet, Machine, Options, StoreError, layout};
+use holdfast_state::{ChangeSet, Machine, Options, StoreError, schema};
 
 use crate::commands::{apply, delete, entry, op, put, range, read, txn};
 use crate::engines::{Bench, Memory};
@@ -207,7 +207,7 @@ fn only_superseded_versions_have_a_sub_revision_in_their_key() {
     apply(&mut machine, commands());
     let mut found = Vec::new();
     let mut visit = |key: &[u8], _: &[u8], _: &mut Vec<u8>| {
-        let key = layout::split_kv_key(key).unwrap();
+        let key = schema::split_kv_key(key).unwrap();
         found.extend(key.superseded.map(|sub| (key.mod_revision, sub)));
         holdfast_state::engine::Step::Next
     };
@@ -233,7 +233,7 @@ fn a_superseded_version_that_is_missing_is_damage() {
     assert!(history(&machine).is_ok());
     let mut batch = Batch::default();
     batch.delete(Family::Kv, |out| {
-        layout::put_superseded_kv_key(out, b"b", 7, 1);
+        schema::put_superseded_kv_key(out, b"b", 7, 1);
     });
     engine.write(&batch).unwrap();
     let fault = history(&machine);

@@ -2,14 +2,14 @@
 //! and its name in JSON. Only these types say which fields are pointers: there, a zero is a real value.
 //!
 //! The modules are k8s.io/api, k8s.io/apimachinery, k8s.io/apiextensions-apiserver and k8s.io/kube-aggregator. Only
-//! types that [`holdfast_machinery::schema`] has are kept, and those that they need.
+//! types that [`holdfast_machinery::scheme::schema`] has are kept, and those that they need.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::error::Error;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
-use holdfast_machinery::schema::Schemas;
+use holdfast_machinery::scheme::schema::Schemas;
 
 const TARGET: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/data/protobuf.txt");
 

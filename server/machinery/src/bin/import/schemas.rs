@@ -173,7 +173,7 @@ mod tests {
 
     #[test]
     fn converting_the_existing_file_again_changes_nothing() {
-        let documents = holdfast_machinery::schema::documents();
+        let documents = holdfast_machinery::scheme::schema::documents();
         let twice = convert(documents.clone());
         assert_eq!(twice, Value::Object(documents));
     }

@@ -6,12 +6,12 @@ use semver::Version;
 
 use super::Price::{Read, Unit, Validate};
 use super::Val::{Bool, Double, Int, Optional, Quantity, Semver, Text};
-use super::networks::not_a_url;
+use super::network::not_a_url;
 use super::{Fault, Function, Meter, Outcome, Val};
-use crate::custom::has_format;
-use crate::kind::NameRule;
-use crate::quantity;
-use crate::validate::{generate_name_errors, label_value, name_errors, qualified};
+use crate::apiextensions::has_format;
+use crate::resource::quantity;
+use crate::scheme::kind::NameRule;
+use crate::validation::{generate_name_errors, label_value, name_errors, qualified};
 
 const UNIT: i128 = 1_000_000_000;
 

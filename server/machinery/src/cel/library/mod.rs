@@ -18,19 +18,19 @@ macro_rules! function {
     };
 }
 
+pub(super) mod format;
 pub(super) mod kubernetes;
 mod lists;
-mod networks;
-pub(super) mod printing;
+mod network;
 mod standard;
-mod texts;
-pub(super) mod times;
+mod strings;
+pub(super) mod time;
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-use super::price::Price;
-use super::run::{Fault, Meter, Outcome};
+use super::cost::Price;
+use super::interpreter::{Fault, Meter, Outcome};
 use super::types::Type;
 use super::value::Val;
 
@@ -70,10 +70,10 @@ pub(super) fn named(name: &str) -> &'static [Overload] {
         let mut all: HashMap<_, Vec<_>> = HashMap::new();
         let tables = [
             standard::ALL,
-            times::ALL,
+            time::ALL,
             lists::ALL,
-            texts::ALL,
-            networks::ALL,
+            strings::ALL,
+            network::ALL,
             kubernetes::ALL,
         ];
         for function in tables.into_iter().flatten() {

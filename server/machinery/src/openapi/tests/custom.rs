@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::*;
-use crate::custom::{Custom, Document};
+use crate::apiextensions::{Custom, Document};
 
 /// Kinds with one custom kind more, whose objects can be selected by a field.
 fn with(schema: &Value) -> Kinds {

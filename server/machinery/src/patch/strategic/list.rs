@@ -7,7 +7,7 @@ use super::{
     Known, PATCH, go_list, go_map, inapplicable, merge_map, plain_item, unknown_directive,
 };
 use crate::json::Value;
-use crate::status::Status;
+use crate::meta::status::Status;
 
 /// Merges the items of a patch into a list. Returns the merged list, with new items last, and the items of the patch
 /// that are not directives.

@@ -16,8 +16,8 @@ use std::collections::HashSet;
 
 use super::{cannot_unmarshal, inapplicable};
 use crate::json::{Map, Text, Value};
-use crate::schema::{Schema, Schemas, Shape};
-use crate::status::{Reason, Status};
+use crate::meta::status::{Reason, Status};
+use crate::scheme::schema::{Schema, Schemas, Shape};
 
 /// About the most bytes in memory of all lists that a patch merges. A patch may name an item many times, and each time
 /// the lists in it are merged as a whole.

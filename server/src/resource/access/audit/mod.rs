@@ -8,12 +8,12 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use holdfast_machinery::access::audit::{Choice, Level, Policy, Stage};
-use holdfast_machinery::access::{Action, User};
-use holdfast_machinery::decode::{Media, decode};
+use holdfast_machinery::auth::audit::{Choice, Level, Policy, Stage};
+use holdfast_machinery::auth::{Action, User};
 use holdfast_machinery::json::{Value, json};
-use holdfast_machinery::schema::Schemas;
-use holdfast_machinery::status::Status;
+use holdfast_machinery::meta::status::Status;
+use holdfast_machinery::scheme::schema::Schemas;
+use holdfast_machinery::serializer::decode::{Media, decode};
 
 use self::file::Rotating;
 use super::{AuditSettings, read};

@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
-use holdfast_machinery::access::rbac::Source;
-use holdfast_machinery::access::{CREDENTIAL, User};
+use holdfast_machinery::auth::rbac::Source;
+use holdfast_machinery::auth::{CREDENTIAL, User};
 use holdfast_machinery::json::Value;
-use holdfast_machinery::status::Status;
-use holdfast_machinery::table::seconds;
+use holdfast_machinery::meta::status::Status;
+use holdfast_machinery::printers::seconds;
 use parking_lot::Mutex;
 
 use super::bootstrap::entry;

@@ -2,9 +2,9 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use holdfast_machinery::access::User;
+use holdfast_machinery::auth::User;
 use holdfast_machinery::json::Value;
-use holdfast_machinery::table::seconds;
+use holdfast_machinery::printers::seconds;
 
 use super::{Known, Proof, digest_of};
 use crate::resource::access::related::rest_on;

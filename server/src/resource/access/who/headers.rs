@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use holdfast_machinery::access::{Action, User, account_of};
-use holdfast_machinery::status::Status;
+use holdfast_machinery::auth::{Action, User, account_of};
+use holdfast_machinery::meta::status::Status;
 use http::{HeaderMap, HeaderValue};
 use percent_encoding::percent_decode_str;
 

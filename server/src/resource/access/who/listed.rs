@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use holdfast_machinery::access::User;
+use holdfast_machinery::auth::User;
 
 use super::{Digest, Known, Proof, digest_of};
 

@@ -14,9 +14,9 @@ use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use holdfast_machinery::access::claims::{Configuration, Mapper};
-use holdfast_machinery::access::escalation::quoted;
-use holdfast_machinery::access::{ANONYMOUS, MASTERS, User};
+use holdfast_machinery::auth::claims::{Configuration, Mapper};
+use holdfast_machinery::auth::escalation::quoted;
+use holdfast_machinery::auth::{ANONYMOUS, MASTERS, User};
 use holdfast_machinery::json::{Value, json};
 use http::HeaderMap;
 use http::header::AUTHORIZATION;

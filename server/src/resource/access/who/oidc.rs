@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_machinery::access::claims::Mapper;
+use holdfast_machinery::auth::claims::Mapper;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 

@@ -5,14 +5,13 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use holdfast_machinery::kind::Kind;
-use holdfast_machinery::status::Status;
+use holdfast_machinery::meta::status::Status;
+use holdfast_machinery::scheme::kind::Kind;
 use holdfast_proto::etcd::mvccpb::Event;
 use holdfast_proto::etcd::mvccpb::event::EventType;
 
 use crate::resource::error;
-use crate::resource::objects::Registry;
-use crate::resource::objects::stored;
+use crate::resource::objects::{Registry, stored};
 use crate::resource::read::{begin_line, end_line, previous};
 use crate::resource::reply::binary::Encoder;
 

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast_machinery::kind::Kind;
-use holdfast_machinery::status::Status;
+use holdfast_machinery::meta::status::Status;
+use holdfast_machinery::scheme::kind::Kind;
 use holdfast_proto::etcd::mvccpb::Event;
 use holdfast_proto::etcd::mvccpb::event::EventType;
 use holdfast_state::{Record, View};

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use holdfast_state::fs::WalFs;
-use holdfast_state::log::{Done, Log, LogError, LogOptions, Recovered, Worker};
+use holdfast_state::wal::{Done, Log, LogError, LogOptions, Recovered, Worker};
 use holdfast_state::{Entry, LogId, Payload};
 use parking_lot::Mutex;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_state::log::{Log, LogError, Worker};
+use holdfast_state::wal::{Log, LogError, Worker};
 use holdfast_state::{Entry, LogId, Vote};
 use rand::Rng;
 use rand::rngs::StdRng;

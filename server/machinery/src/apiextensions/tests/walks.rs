@@ -1,0 +1,120 @@
+//! What upstream's tests do not show: the subresource `scale`, and objects that are made to be slow.
+
+use super::{custom, object, with_spec};
+use crate::apiextensions::{Custom, Scale, conform, created, fill, updated};
+use crate::json::{Map, Value, json};
+use crate::meta::status::FieldError;
+
+fn lines(errors: &[FieldError]) -> Vec<String> {
+    let line = |error: &FieldError| format!("{}: {}", error.field, error.body());
+    errors.iter().map(line).collect()
+}
+
+#[test]
+fn the_numbers_of_a_scale_must_be_counts() {
+    let names = |path: &str| path.split('.').map(str::to_owned).collect();
+    let kind = Custom {
+        scale: Some(Scale {
+            wanted: names("spec.replicas"),
+            current: names("status.replicas"),
+            selector: Some(names("status.selector")),
+        }),
+        ..custom(&json!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true }))
+    };
+    let good = json!({ "spec": { "replicas": 1 }, "status": { "selector": "a=b" } });
+    assert!(created(&kind, &good).is_empty());
+    assert!(created(&kind, &json!({ "status": null })).is_empty());
+    let bad =
+        json!({ "spec": { "replicas": -1 }, "status": { "replicas": 1_i64 << 40, "selector": 5 } });
+    let of_status = [
+        ".status.replicas: Invalid value: 1099511627776: should be less than or equal to 2147483647",
+        ".status.selector: Invalid value: \"\": .status.selector accessor error: 5 is of the type int64, expected string",
+    ];
+    let of_spec = ".spec.replicas: Invalid value: -1: should be a non-negative integer";
+    assert_eq!(
+        lines(&created(&kind, &bad)),
+        [&[of_spec][..], &of_status].concat()
+    );
+    assert_eq!(lines(&updated(&kind, &bad, &good, "status")), of_status);
+    assert_eq!(
+        lines(&created(&kind, &json!({ "spec": "x" }))),
+        [
+            ".spec.replicas: Invalid value: 0: .spec.replicas accessor error: x is of the type string, expected \
+             map[string]interface{}"
+        ]
+    );
+}
+
+#[test]
+fn whole_numbers_are_stored_without_a_fraction() {
+    let kind =
+        with_spec(&json!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true }));
+    let decoded = conform(
+        &kind,
+        object(&json!({ "a": 3.0, "b": [1.5, -2.0], "c": 1e300 })),
+    )
+    .unwrap();
+    let text = decoded.value["spec"].to_string();
+    assert_eq!(text, r#"{"a":3,"b":[1.5,-2],"c":1e+300}"#);
+}
+
+#[test]
+fn objects_that_are_nested_too_deeply_are_refused() {
+    let kind =
+        with_spec(&json!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true }));
+    let mut deep = json!(1);
+    for _ in 0..100 {
+        deep = Value::Array(vec![deep]);
+    }
+    let status = conform(&kind, object(&deep)).unwrap_err();
+    assert!(
+        status.message.ends_with("exceeded max depth"),
+        "{}",
+        status.message
+    );
+}
+
+/// Runs everything that happens in an update, and returns the number of errors.
+fn run(kind: &Custom, new: &Value, old: &Value) -> usize {
+    let mut new = conform(kind, new.clone()).unwrap().value;
+    assert!(fill(kind, &mut new));
+    updated(kind, &new, old, "").len() + created(kind, &new).len()
+}
+
+#[test]
+fn large_hostile_objects_yield_a_bounded_number_of_errors() {
+    let key = "k".repeat(1 << 20);
+    let item = json!({ "type": "object", "required": ["x"], "properties": { "name": { "type": "integer" } } });
+    let list = |kind: &str| {
+        json!({
+            "type": "array", "x-kubernetes-list-type": kind, "x-kubernetes-list-map-keys": ["name"], "items": item,
+        })
+    };
+    let kind = with_spec(&json!({
+        "type": "object",
+        "properties": {
+            "set": list("set"), "map": list("map"), "atomic": list("atomic"),
+            "long": { "type": "object", "additionalProperties": list("map") },
+        },
+    }));
+    let items: Vec<Value> = (0..100_000)
+        .map(|name| json!({ "name": name / 2 }))
+        .collect();
+    let unknown: Map = (0..100_000)
+        .map(|key| (key.to_string(), json!(1)))
+        .collect();
+    for spec in [
+        json!({ "set": items }),
+        json!({ "map": items }),
+        json!({ "atomic": items }),
+        json!({ "atomic": vec!["x"; 100_000] }),
+        json!({ "long": { key: items } }),
+        json!({ "atomic": [unknown] }),
+    ] {
+        let (object, old) = (object(&spec), object(&json!({ "atomic": [1], "map": [] })));
+        for old in [&object, &old] {
+            let errors = run(&kind, &object, old);
+            assert!(errors > 0 && errors < 5000, "{errors}");
+        }
+    }
+}

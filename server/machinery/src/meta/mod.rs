@@ -1,0 +1,5 @@
+//! TODO
+
+pub mod selector;
+pub mod status;
+pub mod time;

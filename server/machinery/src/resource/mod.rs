@@ -1,0 +1,4 @@
+//! TODO
+
+pub(crate) mod list;
+pub mod quantity;

@@ -1,0 +1,6 @@
+//! TODO
+
+pub mod conversion;
+pub mod defaulting;
+pub mod kind;
+pub mod schema;

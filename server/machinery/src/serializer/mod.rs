@@ -1,0 +1,4 @@
+//! TODO
+
+pub mod decode;
+pub mod encode;

@@ -1,0 +1,5 @@
+//! TODO
+
+pub mod alarms;
+pub mod members;
+pub mod term_history;

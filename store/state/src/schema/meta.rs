@@ -1,0 +1,371 @@
+//! Family `meta`: what a database says of itself, such as the state that it holds. For etcd's items, see `buckets`.
+
+use holdfast_proto::command::MemberTable;
+use prost::Message as _;
+
+use super::varint;
+use crate::cluster::alarms::Alarms;
+use crate::cluster::members::Members;
+use crate::cluster::term_history::Terms;
+use crate::snapshot::{SnapshotName, StoredMembership};
+use crate::types::entry::{LogId, Membership};
+use crate::types::error::StoreError;
+use crate::types::feature_level;
+
+/// `meta`: the cluster's level as of the state, as a varint. It stands under the name, and for [`feature_level::OLDEST`] as the
+/// number, that versions from before levels know: they refuse every other number.
+pub const META_FORMAT: &[u8] = b"format";
+/// What stands for [`feature_level::OLDEST`].
+const OLDEST_FORMAT: u64 = 1;
+/// `meta`: an encoded [`SnapshotName`], written with every batch; one value, so that it is read as one.
+pub const META_STATE: &[u8] = b"state";
+/// `meta`: how far the sweep of compacted revisions has come, as varints: the revision that `log` begins with, then
+/// revision and sub-revision of the first change that is not swept. Differs between members.
+pub const META_SWEPT: &[u8] = b"swept";
+/// `meta`: the alarms that are on, as varints: type and member of each. Absent before the first.
+pub const META_ALARMS: &[u8] = b"alarms";
+/// `meta`: the members that the cluster should have, as an encoded [`MemberTable`]. Absent before the first.
+pub const META_MEMBERS: &[u8] = b"members";
+/// `meta`: set if this member took its state over from another one: term and index of the last entry applied in that
+/// state, as varints. Differs between members.
+pub const META_INSTALLED: &[u8] = b"installed";
+/// `meta`: term and index of the first applied entry of each term, as varints. Absent before the first.
+pub const META_TERMS: &[u8] = b"terms";
+
+/// Appends the value of [`META_FORMAT`].
+pub fn put_level(out: &mut Vec<u8>, level: u32) {
+    let is_oldest = level <= feature_level::OLDEST;
+    varint::put(
+        out,
+        if is_oldest {
+            OLDEST_FORMAT
+        } else {
+            level.into()
+        },
+    );
+}
+
+/// Reads [`META_FORMAT`].
+pub fn stored_level(stored: &[u8]) -> Result<u32, StoreError> {
+    let mut rest = stored;
+    varint::take(&mut rest)
+        .filter(|_| rest.is_empty())
+        .and_then(|found| u32::try_from(found).ok())
+        .map(|found| found.max(feature_level::OLDEST))
+        .ok_or_else(|| StoreError::damaged("the level in family meta is not a number"))
+}
+
+/// Appends the value of [`META_STATE`]; `membership` is [`Membership::encode`]d, since it rarely changes.
+pub(crate) fn put_state(
+    out: &mut Vec<u8>,
+    applied: LogId,
+    membership: (Option<LogId>, &[u8]),
+    revision: i64,
+    compact_revision: i64,
+    retained_revision: i64,
+) {
+    let (membership_id, membership) = membership;
+    put_log_id(out, applied);
+    varint::put(out, u64::from(membership_id.is_some()));
+    put_log_id(out, membership_id.unwrap_or_default());
+    varint::put(out, membership.len() as u64);
+    out.extend_from_slice(membership);
+    for revision in [revision, compact_revision, retained_revision] {
+        varint::put(out, revision.cast_unsigned());
+    }
+}
+
+/// Appends a name as [`META_STATE`] has it.
+pub(crate) fn put_name(out: &mut Vec<u8>, name: &SnapshotName) {
+    let membership = name.membership.membership.encode();
+    put_state(
+        out,
+        name.applied,
+        (name.membership.log_id, &membership),
+        name.revision,
+        name.compact_revision,
+        name.retained_revision,
+    );
+}
+
+/// Reads [`META_STATE`].
+pub fn state(stored: &[u8]) -> Result<SnapshotName, StoreError> {
+    let mut rest = stored;
+    parse_state(&mut rest)
+        .filter(|name| rest.is_empty() && is_possible(name))
+        .ok_or_else(|| StoreError::damaged("the state in family meta cannot be read"))
+}
+
+/// Whether a state is plausible. Other code relies on it, such as on every revision having a successor.
+fn is_possible(name: &SnapshotName) -> bool {
+    let revisions = -1..=name.revision;
+    (1..i64::MAX).contains(&name.revision)
+        && revisions.contains(&name.compact_revision)
+        && revisions.contains(&name.retained_revision)
+        && name.applied.index < u64::MAX
+}
+
+fn parse_state(rest: &mut &[u8]) -> Option<SnapshotName> {
+    let applied = take_log_id(rest)?;
+    let has_membership = varint::take(rest)?;
+    let membership_id = take_log_id(rest)?;
+    let len = usize::try_from(varint::take(rest)?).ok()?;
+    let (membership, tail) = rest.split_at_checked(len)?;
+    *rest = tail;
+    let mut revision = || varint::take(rest).map(u64::cast_signed);
+    Some(SnapshotName {
+        applied,
+        membership: StoredMembership {
+            log_id: (has_membership == 1).then_some(membership_id),
+            membership: Membership::decode(membership).ok()?,
+        },
+        revision: revision()?,
+        compact_revision: revision()?,
+        retained_revision: revision()?,
+    })
+}
+
+/// Reads [`META_INSTALLED`].
+pub(crate) fn installed(stored: &[u8]) -> Result<LogId, StoreError> {
+    let mut rest = stored;
+    take_log_id(&mut rest)
+        .filter(|_| rest.is_empty())
+        .ok_or_else(|| {
+            StoreError::damaged("the mark of an installation in family meta cannot be read")
+        })
+}
+
+/// Appends the value of [`META_TERMS`].
+pub(crate) fn put_terms(out: &mut Vec<u8>, terms: &Terms) {
+    for first in terms.firsts() {
+        put_log_id(out, *first);
+    }
+}
+
+/// Reads [`META_TERMS`].
+pub fn terms(stored: &[u8]) -> Result<Terms, StoreError> {
+    let mut rest = stored;
+    let mut firsts = Vec::new();
+    while let Some(first) = take_log_id(&mut rest) {
+        firsts.push(first);
+    }
+    Terms::from_firsts(firsts)
+        .filter(|_| rest.is_empty())
+        .ok_or_else(|| StoreError::damaged("the terms in family meta cannot be read"))
+}
+
+/// Where a sweep stands.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct SweptTo {
+    /// The part of `log` below this revision is gone.
+    pub(crate) cleared: i64,
+    /// The first change not swept yet: its revision and sub-revision.
+    pub(crate) next: (i64, u32),
+}
+
+/// Appends the value of [`META_SWEPT`].
+pub(crate) fn put_swept(out: &mut Vec<u8>, swept: &SweptTo) {
+    varint::put(out, swept.cleared.cast_unsigned());
+    varint::put(out, swept.next.0.cast_unsigned());
+    varint::put(out, u64::from(swept.next.1));
+}
+
+/// Reads [`META_SWEPT`].
+pub(crate) fn swept(stored: &[u8]) -> Result<SweptTo, StoreError> {
+    let mut rest = stored;
+    let parsed = (|| {
+        Some(SweptTo {
+            cleared: varint::take(&mut rest)?.cast_signed(),
+            next: (
+                varint::take(&mut rest)?.cast_signed(),
+                u32::try_from(varint::take(&mut rest)?).ok()?,
+            ),
+        })
+    })();
+    parsed.filter(|_| rest.is_empty()).ok_or_else(|| {
+        StoreError::damaged("the position of the sweep in family meta cannot be read")
+    })
+}
+
+/// Appends the value of [`META_ALARMS`].
+pub(crate) fn put_alarms(out: &mut Vec<u8>, alarms: &Alarms) {
+    for (alarm, member) in alarms.iter() {
+        // As in protobuf, a negative number takes ten bytes.
+        varint::put(out, i64::from(alarm).cast_unsigned());
+        varint::put(out, member);
+    }
+}
+
+/// Reads [`META_ALARMS`].
+pub fn alarms(stored: &[u8]) -> Result<Alarms, StoreError> {
+    let mut rest = stored;
+    let mut next = || {
+        let alarm = i32::try_from(varint::take(&mut rest)?.cast_signed()).ok()?;
+        Some((alarm, varint::take(&mut rest)?))
+    };
+    let mut active = Vec::new();
+    while let Some(alarm) = next() {
+        active.push(alarm);
+    }
+    let alarms = Alarms::from_iter(active);
+    let mut again = Vec::with_capacity(stored.len());
+    put_alarms(&mut again, &alarms);
+    if again != stored {
+        return Err(StoreError::damaged(
+            "the alarms in family meta cannot be read",
+        ));
+    }
+    Ok(alarms)
+}
+
+/// Appends the value of [`META_MEMBERS`].
+pub(crate) fn put_members(out: &mut Vec<u8>, members: &Members) {
+    out.extend_from_slice(&members.to_table().encode_to_vec());
+}
+
+/// Reads [`META_MEMBERS`].
+pub fn members(stored: &[u8]) -> Result<Members, StoreError> {
+    let members = MemberTable::decode(stored).ok().and_then(|table| {
+        let members = Members::from_table(table)?;
+        // A table has one encoding. What a newer version added is refused: the next change would lose it.
+        (members.to_table().encode_to_vec() == stored).then_some(members)
+    });
+    members.ok_or_else(|| StoreError::damaged("the members in family meta cannot be read"))
+}
+
+pub(crate) fn put_log_id(out: &mut Vec<u8>, id: LogId) {
+    varint::put(out, id.term);
+    varint::put(out, id.index);
+}
+
+fn take_log_id(rest: &mut &[u8]) -> Option<LogId> {
+    Some(LogId {
+        term: varint::take(rest)?,
+        index: varint::take(rest)?,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_proto::etcd::etcdserverpb::Member;
+
+    use super::*;
+
+    #[test]
+    fn the_state_round_trips() {
+        let membership = Membership {
+            voters: vec![[1, 2].into(), [2, 3].into()],
+            members: [1, 2, 3, 4].into(),
+        };
+        for log_id in [None, Some(LogId { term: 1, index: 0 })] {
+            let name = SnapshotName {
+                applied: LogId {
+                    term: 3,
+                    index: 1 << 40,
+                },
+                membership: StoredMembership {
+                    log_id,
+                    membership: membership.clone(),
+                },
+                revision: 1 << 50,
+                compact_revision: -1,
+                retained_revision: -1,
+            };
+            let mut stored = Vec::new();
+            put_state(
+                &mut stored,
+                name.applied,
+                (log_id, &membership.encode()),
+                name.revision,
+                -1,
+                -1,
+            );
+            assert_eq!(state(&stored).unwrap(), name);
+            assert!(state(&stored[..stored.len() - 1]).is_err());
+        }
+    }
+
+    #[test]
+    fn the_oldest_level_is_stored_as_versions_from_before_levels_expect_it() {
+        for (known, number) in [
+            (0, 1),
+            (feature_level::OLDEST, 1),
+            (feature_level::TIMES, 5),
+            (300, 300),
+        ] {
+            let (mut stored, mut expected) = (Vec::new(), Vec::new());
+            put_level(&mut stored, known);
+            varint::put(&mut expected, number);
+            assert_eq!(stored, expected);
+            assert_eq!(
+                stored_level(&stored).unwrap(),
+                known.max(feature_level::OLDEST)
+            );
+        }
+        assert!(stored_level(&[]).is_err() && stored_level(&[1, 1]).is_err());
+    }
+
+    #[test]
+    fn alarms_round_trip() {
+        for active in [
+            vec![],
+            vec![(1, 7)],
+            vec![(-1, 0), (1, 7), (1, u64::MAX), (2, 7), (i32::MAX, 1)],
+        ] {
+            let active = Alarms::from_iter(active);
+            let mut stored = Vec::new();
+            put_alarms(&mut stored, &active);
+            assert_eq!(alarms(&stored).unwrap(), active);
+            if !stored.is_empty() {
+                assert!(alarms(&stored[..stored.len() - 1]).is_err());
+            }
+        }
+        assert!(alarms(&[2, 7, 1, 7]).is_err(), "out of order");
+    }
+
+    #[test]
+    fn members_round_trip() {
+        let member = |id| Member {
+            id,
+            name: "name".to_owned(),
+            peer_urls: vec!["http://a:1".to_owned(), "http://b:1".to_owned()],
+            client_urls: vec!["http://a:2".to_owned()],
+            is_learner: id == 7,
+        };
+        let stored = |members: Vec<Member>, removed: Vec<u64>| MemberTable {
+            members,
+            removed,
+            version: 9,
+        };
+        let good = stored(vec![member(3), member(7)], vec![2, 5]).encode_to_vec();
+        let read = members(&good).unwrap();
+        assert_eq!((read.version(), read.list().len()), (9, 2));
+        let mut again = Vec::new();
+        put_members(&mut again, &read);
+        assert_eq!(again, good);
+        assert!(members(&good[..good.len() - 1]).is_err());
+        for bad in [
+            stored(vec![member(7), member(3)], vec![]),
+            stored(vec![member(3), member(3)], vec![]),
+            stored(vec![member(3)], vec![5, 2]),
+            stored(vec![member(3)], vec![3]),
+            stored(vec![member(0)], vec![]),
+        ] {
+            assert!(members(&bad.encode_to_vec()).is_err(), "{bad:?}");
+        }
+    }
+
+    #[test]
+    fn the_position_of_the_sweep_round_trips() {
+        let position = SweptTo {
+            cleared: 7,
+            next: (1 << 40, u32::MAX),
+        };
+        let mut stored = Vec::new();
+        put_swept(&mut stored, &position);
+        assert_eq!(swept(&stored).unwrap(), position);
+        assert!(swept(&stored[..stored.len() - 1]).is_err());
+        stored.push(0);
+        assert!(swept(&stored).is_err());
+    }
+}

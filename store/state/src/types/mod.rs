@@ -1,0 +1,7 @@
+//! TODO
+
+pub mod entry;
+pub mod error;
+pub mod feature_level;
+pub mod record;
+pub mod response;
