@@ -439,7 +439,7 @@ fn look(space: &DiskSpace, watched: &Watched, volumes: &[Volume]) {
             }
             // Without an answer, the disk may or may not be full: a write will find out.
             Err(error) => {
-                crate::logging::debug!(%error, folder = %volume.folder.display(), "cannot ask for free space");
+                tracing::debug!(%error, folder = %volume.folder.display(), "cannot ask for free space");
                 None
             }
         }
@@ -449,7 +449,7 @@ fn look(space: &DiskSpace, watched: &Watched, volumes: &[Volume]) {
         && let Some((member, _)) = &watched.folders
         && let Err(error) = hold_ballast(member)
     {
-        crate::logging::debug!(%error, "cannot make the ballast file");
+        tracing::debug!(%error, "cannot make the ballast file");
     }
     (watched.also)();
 }

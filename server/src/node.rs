@@ -4,11 +4,11 @@
 //! is decided where a node is started.
 
 use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use holdfast_net::BoxFuture;
 use holdfast_proto::command::command::Op;
 use holdfast_proto::command::member_change::Change;
 use holdfast_proto::command::{Command, MemberChange};
@@ -167,9 +167,6 @@ pub struct NodeStatus {
     /// Commands applied since the start.
     pub applied_commands: u64,
 }
-
-/// A future that owns what it needs.
-pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// How another member is, as far as this one sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -23,7 +23,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use holdfast_proto::command::{Batch, Command, command::Op};
+use holdfast_proto::command::command::Op;
+use holdfast_proto::command::{Batch, Command};
 use holdfast_proto::etcd::etcdserverpb::compare::TargetUnion;
 use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_proto::etcd::etcdserverpb::watch_request::RequestUnion;
@@ -41,10 +42,9 @@ use holdfast_server::metrics::Metrics;
 use holdfast_server::watch::{self, Hub};
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::{BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Machine, Payload};
+use holdfast_testkit::fuzz::{fuzz, write_corpus};
 use http_body::{Body, Frame};
 use prost::Message;
-
-use holdfast_testkit::fuzz::{fuzz, write_corpus};
 
 /// Cases for each decoder that is quick.
 const CASES: u64 = 50_000;

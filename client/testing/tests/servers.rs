@@ -11,8 +11,7 @@ use holdfast_client::Client;
 use holdfast_proto::etcd::etcdserverpb::kv_client::KvClient;
 use holdfast_proto::etcd::etcdserverpb::{PutRequest, RangeRequest};
 use holdfast_testing::Server;
-use holdfast_testkit::check;
-use holdfast_testkit::eventually;
+use holdfast_testkit::{check, eventually};
 use tokio::sync::Mutex;
 use tonic::transport::{Channel, Endpoint};
 

@@ -15,10 +15,8 @@ use super::conditions::Conditions;
 use super::fault::{self, Site};
 use super::history::read_json;
 use super::report::write_index;
-use super::robustness;
 use super::run::{self, CONDITIONS, clear_line};
-use super::suite;
-use super::workload;
+use super::{robustness, suite, workload};
 
 const USAGE: &str = "\
 usage: jepsen run    [--workload W] [--faults A,B,..|all|none] [--seconds N] [options]    one run

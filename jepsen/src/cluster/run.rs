@@ -21,10 +21,9 @@ use super::history::{History, Outcome, read_json, write_json};
 use super::members::{Cluster, Shape};
 use super::model::Op;
 use super::node::name;
-use super::traffic;
-use super::watch;
 use super::workload::{self, Workload};
 use super::world::World;
+use super::{traffic, watch};
 use crate::sim::SimRng;
 
 /// How long a fresh cluster may take until it serves.

@@ -1,14 +1,13 @@
 //! [`Simulation`] as openraft's `AsyncRuntime`.
 
 use std::any::Any;
-use std::fmt;
 use std::future::Future;
-use std::io;
 use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
+use std::{fmt, io};
 
 use futures_util::FutureExt;
 use openraft_rt::{AsyncRuntime, Instant, OptionalSend};

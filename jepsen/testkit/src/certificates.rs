@@ -8,6 +8,13 @@ use rcgen::{
     SerialNumber, date_time_ymd,
 };
 
+/// An EC private key in SEC1 format.
+pub const EC_TEST_KEY: &str = include_str!("../keys/ec_test_key.pem");
+/// An RSA private key. `ring` cannot generate one.
+pub const RSA_TEST_KEY: &str = include_str!("../keys/rsa_test_key.pem");
+/// The public key of [`RSA_TEST_KEY`].
+pub const RSA_TEST_PUBLIC: &str = include_str!("../keys/rsa_test_public.pem");
+
 /// An authority. All files are in one folder.
 pub struct Authority {
     folder: PathBuf,

@@ -6,10 +6,10 @@
 
 use std::sync::Arc;
 
-use holdfast_jepsen::many_nodes;
-use holdfast_jepsen::one_node;
+use holdfast_jepsen::{many_nodes, one_node};
 use holdfast_proto::command::auth_change::Change;
-use holdfast_proto::command::{AuthChange, Batch, Command, command::Op};
+use holdfast_proto::command::command::Op;
+use holdfast_proto::command::{AuthChange, Batch, Command};
 use holdfast_proto::etcd::authpb::User;
 use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_proto::etcd::etcdserverpb::{

@@ -2,10 +2,8 @@
 
 use std::fmt::Write as _;
 
-use super::{
-    flags::{self, Flag, Group, Standing},
-    parse,
-};
+use super::flags::{self, Flag, Group, Standing};
+use super::parse;
 
 /// The etcd version whose behaviour is followed; clients and tools look at it.
 pub const ETCD_VERSION: &str = "3.7.1";

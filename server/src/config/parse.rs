@@ -1,12 +1,11 @@
 //! Collects what the command line, the environment or a config file set, by the rules of Go's flag package.
 
-use std::{ffi::OsString, path::Path, time::Duration};
+use std::ffi::OsString;
+use std::path::Path;
+use std::time::Duration;
 
-use super::{
-    ConfigError,
-    flags::{self, Flag, Kind},
-    value,
-};
+use super::flags::{self, Flag, Kind};
+use super::{ConfigError, value};
 
 /// A table of flags, and the values that were set.
 #[derive(Debug)]

@@ -2,11 +2,12 @@
 
 use std::path::PathBuf;
 
+use holdfast_net::tls::Settings;
+
 use super::{
     Asked, Config, ConfigError, Invocation, Values, advertised_urls, flags, help, initial_cluster,
     optional, status, tls,
 };
-use crate::tls::Settings;
 
 /// What to do with a snapshot file.
 #[derive(Clone, Debug)]

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use holdfast_net::tls::Settings;
+
 use super::{Asked, ConfigError, Invocation, Values, flags, help, tls};
-use crate::tls::Settings;
 
 /// The options of `holdfast status`.
 #[derive(Clone, Debug)]

@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
+use holdfast_net::tls::{Allowed, Clients};
+
 use super::*;
-use crate::tls::{Allowed, Clients};
 
 fn read(arguments: &[&str], environment: &[(&str, &str)]) -> Result<Config, ConfigError> {
     let arguments: Vec<_> = arguments

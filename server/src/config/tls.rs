@@ -2,8 +2,11 @@
 
 use std::path::Path;
 
-use super::{ConfigError, ListenUrl, Note, Values, optional, url};
-use crate::tls::{Allowed, Clients, Identity, Making, Protocol, Settings};
+use holdfast_net::tls::{Allowed, Clients, Identity, Making, Protocol, Settings};
+use holdfast_net::url;
+use holdfast_net::url::ListenUrl;
+
+use super::{ConfigError, Note, Values, optional};
 
 /// Whose connections the flags are about.
 pub(super) struct Side<'a> {

@@ -7,13 +7,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::stream;
+use holdfast_net::body::Chunks;
+use holdfast_net::offload::Offload;
 use holdfast_state::Chosen;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::codec::{List, Pieces, RangeFrame};
 use super::error::Status;
 use super::kv::fault;
-use super::offload::Offload;
 use crate::node::Node;
 
 /// What is left of one answer.

@@ -2,6 +2,7 @@
 //!
 //! Checks that depend on the network are made here. All other checks are made where the command is applied.
 
+use holdfast_net::url::check_peer;
 use holdfast_proto::command::member_change::{Add, Change, Promote, Remove, Update};
 use holdfast_proto::etcd::etcdserverpb::{
     Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
@@ -11,10 +12,8 @@ use holdfast_proto::etcd::etcdserverpb::{
 use holdfast_state::Answer;
 
 use super::error::{self, Status};
-use super::kv;
 use super::reconfigure::{self, Seen};
-use super::{Context, Outcome, Service};
-use crate::config::check_peer;
+use super::{Context, Outcome, Service, kv};
 use crate::identity;
 
 /// Answers `MemberList`.

@@ -10,11 +10,12 @@ use std::task::{Context, Poll, ready};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use futures_util::Stream;
+use holdfast_net::body::{Body, Chunks, GRPC_STATUS, success};
 use holdfast_proto::etcd::etcdserverpb::ResponseHeader;
 use holdfast_state::Record;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue, Response};
-use http_body::{Frame, SizeHint};
+use http_body::Frame;
 use http_body_util::BodyExt;
 use prost::Message;
 use tonic::Code;
@@ -35,96 +36,12 @@ const GROWTH: usize = 8;
 pub const MAX_MESSAGE: usize = 0x7fff_ffff;
 
 static APPLICATION_GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
-static GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 static GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
-static STATUS_OK: HeaderValue = HeaderValue::from_static("0");
 
 /// The body of a request.
 pub trait Inbound: http_body::Body<Data = Bytes, Error: Into<Status>> + Unpin {}
 
 impl<B: http_body::Body<Data = Bytes, Error: Into<Status>> + Unpin> Inbound for B {}
-
-/// A body that is made elsewhere: by a call that answers in pieces, or an HTTP endpoint.
-pub type OtherBody = Pin<Box<dyn http_body::Body<Data = Bytes, Error = Infallible> + Send>>;
-
-/// A body that has no trailers to say that it failed, and breaks off instead.
-pub type FragileBody = Pin<Box<dyn http_body::Body<Data = Bytes, Error = BrokenOff> + Send>>;
-
-/// An answer that ends too early: its stream is reset, so that nobody takes it for a complete one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the answer broke off")]
-pub struct BrokenOff;
-
-/// The body of every response that the client port gives.
-pub enum Body {
-    /// Nothing: the headers say it all.
-    Empty,
-    /// One whole gRPC message, then the trailers of success.
-    Message(Bytes),
-    /// Only the trailers of success are left.
-    Trailers,
-    /// One gRPC message in pieces, then the trailers of success.
-    List(Box<List>),
-    /// Anything that is not worth a case of its own on the hot path.
-    Other(OtherBody),
-    /// The same for a body that may break off.
-    Fragile(FragileBody),
-}
-
-impl http_body::Body for Body {
-    type Data = Bytes;
-    type Error = BrokenOff;
-
-    fn poll_frame(
-        self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, BrokenOff>>> {
-        let body = self.get_mut();
-        let frame = match body {
-            Self::Empty => None,
-            Self::Message(message) => {
-                let message = std::mem::take(message);
-                *body = Self::Trailers;
-                Some(Frame::data(message))
-            }
-            Self::Trailers => {
-                *body = Self::Empty;
-                Some(Frame::trailers(success()))
-            }
-            Self::List(list) => match list.next_chunk() {
-                Some(chunk) => Some(Frame::data(chunk)),
-                None => {
-                    *body = Self::Empty;
-                    Some(Frame::trailers(success()))
-                }
-            },
-            Self::Other(other) => {
-                let polled = other.as_mut().poll_frame(context);
-                return polled.map_err(|never| match never {});
-            }
-            Self::Fragile(fragile) => return fragile.as_mut().poll_frame(context),
-        };
-        Poll::Ready(frame.map(Ok))
-    }
-
-    fn is_end_stream(&self) -> bool {
-        match self {
-            Self::Empty => true,
-            Self::Other(other) => other.is_end_stream(),
-            Self::Fragile(fragile) => fragile.is_end_stream(),
-            Self::Message(_) | Self::Trailers | Self::List(_) => false,
-        }
-    }
-
-    /// Bodies of gRPC give no exact size: it would cost a `content-length` header.
-    fn size_hint(&self) -> SizeHint {
-        match self {
-            Self::Other(other) => other.size_hint(),
-            Self::Fragile(fragile) => fragile.size_hint(),
-            Self::Empty | Self::Message(_) | Self::Trailers | Self::List(_) => SizeHint::default(),
-        }
-    }
-}
 
 /// An answer that is made while it is sent. A piece may be any part of its messages. After an error nothing follows.
 pub type Pieces = Pin<Box<dyn Stream<Item = Result<Bytes, Status>> + Send>>;
@@ -168,13 +85,6 @@ where
         call.ended(code);
         Poll::Ready(Some(Ok(Frame::trailers(trailers))))
     }
-}
-
-/// The trailers of a call that succeeded.
-pub fn success() -> HeaderMap {
-    let mut trailers = HeaderMap::with_capacity(1);
-    trailers.insert(GRPC_STATUS.clone(), STATUS_OK.clone());
-    trailers
 }
 
 /// The trailers of a call that failed after it had begun to answer.
@@ -329,7 +239,7 @@ pub fn range_response(
     Ok(if list.remaining <= CHUNK {
         Body::Message(list.whole())
     } else {
-        Body::List(Box::new(list))
+        Body::Chunked(Box::new(list))
     })
 }
 
@@ -419,11 +329,6 @@ impl List {
         self.records.len() == 0 && self.remaining > self.head.len() + self.tail.length()
     }
 
-    /// Bytes that are yet to be given out. For a new list, this is the whole message with its prefix.
-    pub fn remaining(&self) -> usize {
-        self.remaining
-    }
-
     /// The whole message in one piece.
     pub fn whole(mut self) -> Bytes {
         let mut buffer = BytesMut::with_capacity(self.remaining);
@@ -439,9 +344,15 @@ impl List {
         );
         buffer.freeze()
     }
+}
 
-    /// The next piece: as many records as fit, at least one; nothing once all are out.
-    pub fn next_chunk(&mut self) -> Option<Bytes> {
+impl Chunks for List {
+    fn remaining(&self) -> usize {
+        self.remaining
+    }
+
+    /// Encodes as many records as fit, and at least one.
+    fn next_chunk(&mut self) -> Option<Bytes> {
         if self.remaining == 0 {
             return None;
         }

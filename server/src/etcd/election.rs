@@ -172,7 +172,7 @@ impl Drop for Candidacy {
         tokio::spawn(async move {
             let resigned = inside.txn(follow::remove(&leader.key, leader.rev)).await;
             if let Err(error) = resigned {
-                crate::logging::debug!(
+                tracing::debug!(
                     reason = error.text(),
                     "cannot remove the key of a candidate that has left the election"
                 );

@@ -7,13 +7,14 @@ use std::borrow::Cow;
 use std::convert::Infallible;
 use std::fmt::Write as _;
 
+use holdfast_net::listener::Broken;
+use holdfast_net::offload::OffloadError;
 use holdfast_state::auth::Denial;
 use holdfast_state::types::response::Refusal;
 use http::HeaderValue;
 use tonic::Code;
 
 use super::Rpc;
-use crate::listen::Broken;
 use crate::node::CallError;
 use crate::watch::Refused;
 
@@ -555,6 +556,15 @@ impl From<CallError> for Status {
             CallError::Stopped => STOPPED,
             CallError::Timeout => TIMEOUT,
             CallError::Store(_) => STORE_FAULT,
+        }
+    }
+}
+
+impl From<OffloadError> for Status {
+    fn from(error: OffloadError) -> Self {
+        match error {
+            OffloadError::Timeout => TIMEOUT,
+            OffloadError::Stopped => STOPPED,
         }
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use holdfast_net::offload::{Offload, Wanted};
 use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use holdfast_proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
@@ -19,9 +20,7 @@ use holdfast_state::{Answer, Record};
 
 use super::error::{self, Status};
 use super::guard::Guard;
-use super::kv;
-use super::offload::{Offload, Wanted};
-use super::{Context, Service};
+use super::{Context, Service, kv};
 use crate::login::Caller;
 use crate::node::{Call, CallError, Node};
 use crate::watch::{Create, End, KeyRange, Listener, Told, end_of_prefix};

@@ -4,13 +4,13 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use holdfast_net::listener::Arriving;
 use http_body::Frame;
 use http_body_util::BodyExt as _;
 use http_body_util::combinators::UnsyncBoxBody;
 
 use super::Status;
 use super::codec::Inbound;
-use crate::listen::Arriving;
 
 /// What a client sends.
 pub(crate) enum Frames {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_net::body::Body;
 use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::range_request::SortTarget;
 use holdfast_proto::etcd::etcdserverpb::{
@@ -17,11 +18,11 @@ use prost::Message;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::big_list::BigList;
-use super::codec::{self, Body, RangeFrame};
+use super::codec::RangeFrame;
 use super::error::{self, Status};
 use super::range_stream::RangeStream;
 use super::unread::Impatient;
-use super::{Context, Outcome, Rpc, Service, Subject, check};
+use super::{Context, Outcome, Rpc, Service, Subject, check, codec};
 use crate::logging;
 use crate::node::{CallError, Node};
 

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use futures_util::Stream;
+use holdfast_net::listener::Peer;
 use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
@@ -23,7 +24,6 @@ use super::error::{self, Status};
 use super::guard::Guard;
 use super::messages::Messages;
 use super::{Context, Outcome, Rpc, Service, kv};
-use crate::listen::Peer;
 use crate::login::Caller;
 use crate::metrics::GrpcMethod;
 use crate::node::{Call, CallError, Node, Renewed};

@@ -132,7 +132,7 @@ impl Drop for Place {
         // The call is over, so nobody waits for this. If it fails, the key ends with its lease.
         tokio::spawn(async move {
             if let Err(error) = inside.txn(leave).await {
-                crate::logging::debug!(
+                tracing::debug!(
                     reason = error.text(),
                     "cannot remove the key of a client that no longer waits for the lock"
                 );

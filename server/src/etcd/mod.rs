@@ -22,7 +22,6 @@ mod lease;
 mod lock;
 pub mod maintenance;
 mod messages;
-pub(crate) mod offload;
 mod range_stream;
 mod reconfigure;
 mod rpcs;
@@ -38,7 +37,6 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-pub use codec::Body;
 use codec::Pieces;
 use defragment::Defragments;
 use ending::{Cuts, Ending};
@@ -46,12 +44,13 @@ pub use error::Status;
 pub(crate) use frames::Frames;
 use futures_util::{Stream, TryStreamExt as _};
 use guard::{Guard, Privilege};
-use holdfast_machinery::auth::MASTERS;
+pub use holdfast_net::body::Body;
+use holdfast_net::listener::{Arriving, Peer, Serve};
+use holdfast_net::offload::Offload;
 use holdfast_proto::etcd::etcdserverpb::Member;
 use holdfast_state::auth::Asked;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Method as HttpMethod, Request, Response, Version};
-use offload::Offload;
 use prost::Message;
 pub use rpcs::{Rpc, Rule};
 use tokio::sync::Semaphore;
@@ -61,10 +60,12 @@ use unread::ListMemory;
 
 use crate::api_marker::Enforcement;
 use crate::http::Web;
-use crate::listen::{Arriving, Peer, Serve};
-use crate::login::{Caller, Login};
+use crate::login::{Caller, ConnectionAuth, Login};
 use crate::metrics::GrpcMethod;
 use crate::node::{Call, Node};
+
+/// The group of Kubernetes' administrators. A certificate with this organization has full access.
+const SYSTEM_MASTERS: &str = "system:masters";
 
 /// How much longer than `--max-request-bytes` a message may be before it is not even read.
 pub(crate) const RECEIVE_SLACK: usize = 512 * 1024;
@@ -200,7 +201,7 @@ impl Outcome {
     fn sent(&self) -> usize {
         match self {
             Self::Message(Body::Message(message)) => message.len(),
-            Self::Message(Body::List(list)) => list.remaining(),
+            Self::Message(Body::Chunked(chunks)) => chunks.remaining(),
             Self::Message(_) | Self::Pieces(_) => 0,
         }
     }
@@ -283,10 +284,17 @@ impl Service {
         if peer.certificate().is_none() {
             return Privilege::Anonymous;
         }
-        match peer.holder() {
-            Some((user, _)) if user.is_in(MASTERS) => Privilege::Admin,
+        match ConnectionAuth::subject(peer) {
+            Some(subject)
+                if subject
+                    .organizations
+                    .iter()
+                    .any(|group| group == SYSTEM_MASTERS) =>
+            {
+                Privilege::Admin
+            }
             _ if self.options.borrows_tls => Privilege::Anonymous,
-            Some((user, _)) if user.name == "root" => Privilege::Admin,
+            Some(subject) if subject.name == "root" => Privilege::Admin,
             _ => Privilege::Authenticated,
         }
     }

@@ -7,13 +7,14 @@ use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use futures_util::stream;
+use holdfast_net::body::Chunks;
+use holdfast_net::offload::{Offload, Wanted};
 use holdfast_proto::etcd::etcdserverpb::RangeRequest;
 use holdfast_state::{Reader, Record, Refusal, StoreError, View};
 
 use super::codec::{List, Pieces, RangeFrame};
 use super::error::{self, Status};
 use super::kv::{SHORT_READ, fault};
-use super::offload::{Offload, Wanted};
 use super::{Context, Rpc, Service};
 use crate::metrics::GrpcMethod;
 use crate::node::Node;

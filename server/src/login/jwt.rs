@@ -3,11 +3,12 @@
 use std::fs;
 use std::time::Duration;
 
-use holdfast_machinery::json::{Value, json};
+use holdfast_net::jwt;
+use holdfast_net::jwt::{Method, PrivateKey, PublicKey, Token};
 use ring::hmac;
+use serde_json::{Value, json};
 
 use crate::config::duration;
-use crate::jwt::{self, Method, PrivateKey, PublicKey, Token};
 
 /// How long a token lives if the settings do not say so.
 const LIFETIME: Duration = Duration::from_secs(300);
@@ -119,7 +120,7 @@ impl Signer {
     /// What a token says; none if it is not valid, or is over.
     pub(crate) fn check(&self, token: &str, now: Duration) -> Option<Claims> {
         // The token does not choose how it is checked.
-        let token = Token::read(token).filter(|token| token.method() == self.method)?;
+        let token = <Token>::read(token).filter(|token| token.method() == self.method)?;
         let is_signed = match &self.check {
             Check::Secret(key) => {
                 hmac::verify(key, token.message.as_bytes(), &token.signature).is_ok()
@@ -151,11 +152,10 @@ impl Signer {
 
 #[cfg(test)]
 mod tests {
-    use base64::Engine as _;
-    use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-
     use std::path::{Path, PathBuf};
 
+    use base64::Engine as _;
+    use base64::engine::general_purpose::URL_SAFE_NO_PAD;
     use rcgen::{
         CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384, PKCS_ED25519,
     };
@@ -229,16 +229,24 @@ mod tests {
             let certificate = write(folder, "certificate.pem", &certificate.pem());
             round_trip(method, &private, &[&public, &certificate]);
         }
-        let private = write(folder, "rsa.pem", include_str!("rsa_test_key.pem"));
+        let private = write(
+            folder,
+            "rsa.pem",
+            holdfast_testkit::certificates::RSA_TEST_KEY,
+        );
         let public = write(
             folder,
             "rsa_public.pem",
-            include_str!("rsa_test_public.pem"),
+            holdfast_testkit::certificates::RSA_TEST_PUBLIC,
         );
         for method in ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512"] {
             round_trip(method, &private, &[&public]);
         }
-        let old = write(folder, "ec.pem", include_str!("ec_test_key.pem"));
+        let old = write(
+            folder,
+            "ec.pem",
+            holdfast_testkit::certificates::EC_TEST_KEY,
+        );
         round_trip("ES256", &old, &[]);
         let secret = write(folder, "secret", "a long secret that only the servers know");
         for method in ["HS256", "HS384", "HS512"] {
@@ -249,7 +257,11 @@ mod tests {
     #[test]
     fn wrong_options_are_refused_with_a_reason() {
         let folder = tempfile::tempdir().unwrap();
-        let private = write(folder.path(), "rsa.pem", include_str!("rsa_test_key.pem"));
+        let private = write(
+            folder.path(),
+            "rsa.pem",
+            holdfast_testkit::certificates::RSA_TEST_KEY,
+        );
         let other = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
         let other = write(folder.path(), "other.pem", &other.public_key_pem());
         let path = private.to_str().unwrap();

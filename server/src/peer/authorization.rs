@@ -8,6 +8,7 @@ use std::future::ready;
 use std::sync::Arc;
 
 use futures_util::{FutureExt as _, StreamExt as _};
+use holdfast_net::BoxFuture;
 use holdfast_proto::peer::{
     AppendReply, AppendRequest, ForwardReply, ForwardRequest, HashReply, HashRequest, HealthReply,
     HealthRequest, HelloReply, HelloRequest, LeasesReply, LeasesRequest, ReadIndexReply,
@@ -17,7 +18,6 @@ use holdfast_proto::peer::{
 
 use super::greeting::Myself;
 use super::{Answers, LinkError, Peer, Requests};
-use crate::node::BoxFuture;
 
 /// A caller's standing, as far as this member has applied the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

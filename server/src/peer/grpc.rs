@@ -9,6 +9,8 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use futures_util::{Stream, StreamExt as _};
+use holdfast_net::dialer::{Channel, Connection, Connector};
+use holdfast_net::{BoxFuture, dialer};
 use holdfast_proto::peer::peer_client::PeerClient;
 use holdfast_proto::peer::{
     AppendReply, AppendRequest, ForwardReply, ForwardRequest, HashReply, HashRequest, HealthReply,
@@ -26,10 +28,8 @@ use super::addresses::Addresses;
 use super::greeting::Greeter;
 use super::serve::{CLUSTER, FROM, MAX_MESSAGE, REMOVED, TO};
 use super::{Answers, LinkError, Peer, Requests, Transport};
-use crate::channel::{self, Channel, Connection, Connector};
 use crate::logging;
 use crate::metrics::Metrics;
-use crate::node::BoxFuture;
 
 /// Pause between two tries to connect: the first and the longest.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
@@ -91,7 +91,7 @@ impl Shared {
     /// Makes a connection to a member, and greets it.
     async fn connect(&self, to: u64, url: &str) -> io::Result<(Channel, Connection)> {
         let patience = self.speaker.patience;
-        let (channel, mut connection) = channel::open(&*self.connector, url, patience).await?;
+        let (channel, mut connection) = dialer::open(&*self.connector, url, patience).await?;
         let sent = self
             .metrics
             .peer_sent_bytes
@@ -374,7 +374,7 @@ fn link_error(status: Status) -> LinkError {
 
 /// Asks the peer at an address who the members of its cluster are.
 pub async fn members(connector: &dyn Connector, url: &str) -> io::Result<MembersReply> {
-    let (channel, connection) = channel::open(connector, url, Duration::from_secs(5)).await?;
+    let (channel, connection) = dialer::open(connector, url, Duration::from_secs(5)).await?;
     let mut client = PeerClient::new(channel);
     let answer = tokio::select! {
         biased;

@@ -11,15 +11,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_net::dialer::Connector;
+use holdfast_net::tls;
+use holdfast_net::url::host_of;
 use holdfast_proto::etcd::etcdserverpb::Member;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::addresses::Addresses;
 use super::grpc;
-use crate::channel::Connector;
-use crate::config::host_of;
-use crate::tls;
 
 /// How long one member may take to say who the members are.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -110,10 +110,10 @@ impl Identities {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_net::dialer::Dialer;
     use rcgen::{CertificateParams, KeyPair};
 
     use super::*;
-    use crate::channel::Dialer;
 
     fn certificate(hosts: &[&str]) -> Bytes {
         let hosts: Vec<_> = hosts.iter().map(|&host| host.to_owned()).collect();

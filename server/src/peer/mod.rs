@@ -21,6 +21,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::Stream;
+use holdfast_net::BoxFuture;
 use holdfast_proto::peer::{
     AppendReply, AppendRequest, ForwardReply, ForwardRequest, HashReply, HashRequest, HealthReply,
     HealthRequest, HelloReply, HelloRequest, LeasesReply, LeasesRequest, ReadIndexReply,
@@ -30,7 +31,6 @@ use holdfast_proto::peer::{
 
 use self::authorization::Authorized;
 use self::greeting::Myself;
-use crate::node::BoxFuture;
 
 /// What goes to a member, in order.
 pub type Requests<T> = Pin<Box<dyn Stream<Item = T> + Send>>;

@@ -12,6 +12,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _};
+use holdfast_net::body::{Body, BrokenOff};
+use holdfast_net::listener::Arriving;
+use holdfast_net::{dialer, listener};
 use holdfast_proto::peer::peer_server::{Peer as Protocol, PeerServer};
 use holdfast_proto::peer::{
     AppendReply, AppendRequest, ForwardReply, ForwardRequest, HashReply, HashRequest, HealthReply,
@@ -27,10 +30,6 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use super::addresses::Addresses;
 use super::identity::Identities;
 use super::{Answers, Inbound, LinkError, Peer, Requests};
-use crate::channel;
-use crate::etcd::Body;
-use crate::etcd::codec::BrokenOff;
-use crate::listen::{self, Arriving};
 use crate::metrics::Metrics;
 
 /// Headers of every call but `Members`: ids in hexadecimal.
@@ -109,10 +108,10 @@ impl PeerService {
     }
 }
 
-impl listen::Serve for PeerService {
+impl listener::Serve for PeerService {
     async fn respond(
         &self,
-        peer: &listen::Peer,
+        peer: &listener::Peer,
         request: HttpRequest<Arriving>,
     ) -> HttpResponse<Body> {
         // Members speak HTTP/2, which browsers do not without TLS. A web page that made its own name point to this port
@@ -135,7 +134,7 @@ impl listen::Serve for PeerService {
         let from = from.filter(|&id| self.addresses.knows(id)).unwrap_or(0);
         let received = &self.metrics.peer_received_bytes;
         let received = received.with_label_values(&[&format!("{from:x}")]);
-        let mut request = request.map(|body| channel::counted(body, received));
+        let mut request = request.map(|body| dialer::counted(body, received));
         if let Some(certificate) = peer.certificate() {
             let shown = Shown(certificate.clone());
             request.extensions_mut().insert(shown);

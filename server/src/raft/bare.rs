@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use holdfast_net::BoxFuture;
 use holdfast_state::Machine;
 use holdfast_state::engine::memory::MemoryEngine;
 
@@ -10,7 +11,7 @@ use super::core::Parts;
 use crate::admission::Admission;
 use crate::exec::{Clock, SystemClock};
 use crate::metrics::Metrics;
-use crate::node::{BoxFuture, CallError, Control, LeaseLeft, MoveError, Node, NodeStatus};
+use crate::node::{CallError, Control, LeaseLeft, MoveError, Node, NodeStatus};
 use crate::watch::{self, Hub, Identity};
 
 struct Nobody;

@@ -173,7 +173,7 @@ impl<R: AsyncRuntime> Comparer<R> {
             }
             // The member that differed before may be silent now.
             Verdict::Same if is_in_doubt && compared < others.len() => return (took, true),
-            Verdict::Same => crate::logging::debug!(revision, members = answers.len(), "same data"),
+            Verdict::Same => tracing::debug!(revision, members = answers.len(), "same data"),
             // Hashes do not tell which side is wrong, and this may come before the leader's greeting, which would.
             Verdict::Outvoted => self.core.quarantine(format!(
                 "its data differs from that of most members at revision {revision}. Either it is damaged, or the others \

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
+use holdfast_net::shard::Bulk;
 use holdfast_proto::peer::ForwardRequest;
 use holdfast_proto::peer::forward_reply::Outcome;
 use holdfast_state::{Answered, LogId, Reader, StateEngine, StoreError, StoredMembership};
@@ -29,7 +30,6 @@ use crate::login::Sessions;
 use crate::metrics::Metrics;
 use crate::node::{CallError, Proposed};
 use crate::quota::Accepted;
-use crate::shard::Bulk;
 use crate::sweep::Sweeps;
 use crate::watch::Hub;
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use holdfast_net::BoxFuture;
 use holdfast_state::Members;
 use holdfast_state::wal::Log;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -18,7 +19,7 @@ use super::leadership::{hand_over, successor, transfer};
 use super::{Core, RaftOf, health, leases, membership};
 use crate::disk_space::Level;
 use crate::exec::Exec;
-use crate::node::{BoxFuture, CallError, Control, LeaseLeft, MoveError, NodeStatus, SeenByLeader};
+use crate::node::{CallError, Control, LeaseLeft, MoveError, NodeStatus, SeenByLeader};
 use crate::peer::memory::Memory;
 use crate::peer::{Inbound, Transport};
 

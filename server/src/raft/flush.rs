@@ -3,8 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use holdfast_state::mutant;
-use holdfast_state::{SnapshotName, StateEngine, StoreError, snapshot};
+use holdfast_state::{SnapshotName, StateEngine, StoreError, mutant, snapshot};
 use tokio::sync::oneshot;
 
 use super::Core;

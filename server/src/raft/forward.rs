@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{self, Either};
 use futures_util::{StreamExt as _, stream};
+use holdfast_net::BoxFuture;
 use holdfast_proto::peer::forward_reply::Outcome;
 use holdfast_proto::peer::{ForwardReply, ForwardRequest};
 use holdfast_state::mutant;
@@ -14,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::Core;
-use crate::node::{BoxFuture, CallError};
+use crate::node::CallError;
 use crate::peer::{Answers, LinkError, Transport};
 
 /// How often to look whether the leader is still the same.

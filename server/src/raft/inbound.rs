@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::{FutureExt as _, StreamExt as _, stream};
+use holdfast_net::BoxFuture;
 use holdfast_proto::peer::append_reply::Result as Appended;
 use holdfast_proto::peer::forward_reply::Outcome;
 use holdfast_proto::peer::{
@@ -19,7 +20,6 @@ use tokio::sync::mpsc;
 
 use super::take_snapshot::Incoming;
 use super::{Core, RaftOf, compare, health, leases, membership, past, take_snapshot, wire};
-use crate::node::BoxFuture;
 use crate::peer::authorization::Standing;
 use crate::peer::greeting::{Greeter, Myself, too_old};
 use crate::peer::{Answers, LinkError, Peer, Requests};

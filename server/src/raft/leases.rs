@@ -9,6 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_net::shard::{Bulk, Reply, reply};
 use holdfast_proto::command::command::Op;
 use holdfast_proto::command::{Command, LeaseCheckpoints};
 use holdfast_proto::etcd::etcdserverpb::LeaseCheckpoint;
@@ -21,7 +22,6 @@ use super::batch_queue::{BatchQueue, MAX_QUEUED};
 use crate::lessor::Renewal;
 use crate::node::{CallError, LeaseLeft, Renewed};
 use crate::peer::{LinkError, Transport};
-use crate::shard::{Bulk, Reply, reply};
 
 /// Between two looks for leases that are over.
 const LOOK: Duration = Duration::from_millis(100);

@@ -95,7 +95,7 @@ pub(super) async fn run<R: AsyncRuntime>(raft: RaftOf<R>, core: Arc<Core>) {
             // An earlier leader began a change and did not end it.
             let nobody = ChangeMembers::AddVoterIds(BTreeSet::new());
             if let Err(error) = raft.change_membership(nobody, false).await {
-                crate::logging::debug!(%error, "cannot finish a change of raft's configuration");
+                tracing::debug!(%error, "cannot finish a change of raft's configuration");
             }
             continue;
         }
@@ -158,7 +158,7 @@ pub(super) async fn run<R: AsyncRuntime>(raft: RaftOf<R>, core: Arc<Core>) {
         };
         if let Err(error) = changed {
             // Another member leads, or a change is under way: the next look sees the new state.
-            crate::logging::debug!(%error, "cannot change raft's configuration");
+            tracing::debug!(%error, "cannot change raft's configuration");
         }
     }
 }

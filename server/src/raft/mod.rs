@@ -55,13 +55,13 @@ mod types;
 mod wire;
 
 pub use core::Core;
+
 pub use error::StartError;
 pub use log_storage::{LogReader, LogStorage};
+/// The runtime interface that consensus runs on; the simulation implements it.
+pub use openraft::AsyncRuntime;
 pub use start::{Beginning, NodeOptions, run_tokio, start};
 pub use state_machine::{SnapshotHandle, StateMachine, received};
 pub use types::Types;
-
-/// The runtime interface that consensus runs on; the simulation implements it.
-pub use openraft::AsyncRuntime;
 
 type RaftOf<R> = openraft::Raft<Types<R>, StateMachine>;

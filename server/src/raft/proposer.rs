@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_net::shard::{Bulk, Reply, reply};
 use holdfast_proto::command::{Batch, Command};
 use holdfast_proto::peer::ForwardRequest;
 use holdfast_proto::peer::forward_reply::Outcome;
@@ -29,7 +30,6 @@ use crate::node::{CallError, Proposed};
 use crate::peer::Transport;
 use crate::peer::memory::Memory;
 use crate::quota::Accepted;
-use crate::shard::{Bulk, Reply, reply};
 
 /// Entries on their way into the log. With one, all that comes while it is written and synced shares the next:
 /// larger entries are worth more than a disk that never idles (measured: 19.5 us server CPU a put, 24 us with two).

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use holdfast_net::shard::{Bulk, Reply, reply};
 use holdfast_proto::peer::ReadIndexRequest;
 use holdfast_state::mutant;
 use openraft::errors::{LinearizableReadError, RaftError};
@@ -16,7 +17,6 @@ use super::batch_queue::{BatchQueue, MAX_QUEUED};
 use super::{Core, RaftOf};
 use crate::node::CallError;
 use crate::peer::{LinkError, Transport};
-use crate::shard::{Bulk, Reply, reply};
 
 type Outcome = Result<(), CallError>;
 

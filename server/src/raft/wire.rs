@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use holdfast_proto::peer::append_reply::{Matched, Result as Appended};
+use holdfast_proto::peer::entry::Payload;
 use holdfast_proto::peer::health_reply::Seen;
 use holdfast_proto::peer::{
     AppendReply, AppendRequest, Entry, HealthReply, LogId, TransferLeaderRequest, Vote, VoteReply,
-    VoteRequest, entry::Payload,
+    VoteRequest,
 };
 use openraft::raft::{
     AppendEntriesRequest, StreamAppendError, StreamAppendResult,

@@ -32,6 +32,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_machinery::scheme::kind::{Kind, Kinds};
+use holdfast_net::dialer::Dialer;
+use holdfast_net::offload::Offload;
 use rustix::fs::{FileType, Mode, fchmod, fstat};
 
 use self::access::Access;
@@ -46,8 +48,6 @@ use self::objects::budget::DecodeBudget;
 pub use self::pki::Pki;
 use self::read::feed::Feeds;
 pub use self::strategy::Network;
-use crate::channel::Dialer;
-use crate::etcd::offload::Offload;
 use crate::node::Node;
 
 /// The kubeconfig's file name in the data folder.

@@ -11,13 +11,12 @@ use std::{fs, io, iter};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_machinery::auth::MASTERS;
+use holdfast_net::jwt;
+use holdfast_net::tls::{Clients, Identity, Settings, write};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, SanType,
 };
-
-use crate::jwt;
-use crate::tls::{Clients, Identity, Settings, write};
 
 /// Certificates are valid until this many years after 2036.
 const YEARS: i32 = 10;

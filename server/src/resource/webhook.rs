@@ -14,6 +14,8 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use holdfast_machinery::json::{Value, json};
 use holdfast_machinery::scheme::kind::{Kind, Kinds};
+use holdfast_net::offload::Offload;
+use holdfast_net::tls::{Settings, Tls};
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, USER_AGENT};
 use http::{Request, StatusCode, Uri};
 use http_body_util::{BodyExt as _, Full, Limited};
@@ -24,10 +26,8 @@ use serde::Serialize;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 
-use crate::etcd::offload::Offload;
 use crate::resource::objects::Registry;
 use crate::resource::objects::budget::DecodeBudget;
-use crate::tls::{Settings, Tls};
 
 /// The longest answer that is read.
 const MAX_ANSWER: usize = 32 * 1024 * 1024;

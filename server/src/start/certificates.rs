@@ -4,12 +4,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use holdfast_net::dialer::Dialer;
+use holdfast_net::listener::Socket;
+use holdfast_net::tls::{Allowed, Settings, Tls, public_parts};
+
 use super::StartError;
-use crate::channel::Dialer;
 use crate::config::Config;
-use crate::listen::Socket;
 use crate::resource::{KUBECONFIG, Pki};
-use crate::tls::{Allowed, Settings, Tls, public_parts};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use holdfast_net::tls::Tls;
 use holdfast_proto::etcd::etcdserverpb::AlarmType;
 use holdfast_state::Alarms;
 use holdfast_state::wal::Log;
@@ -12,7 +13,6 @@ use crate::config::Config;
 use crate::etcd::Rpc;
 use crate::metrics::{self, Metrics};
 use crate::node::Node;
-use crate::tls::Tls;
 
 /// Makes each scrape read the figures that other parts of the node keep.
 pub(super) fn keep_current(

@@ -4,16 +4,18 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use holdfast_net::dialer::Dialer;
+use holdfast_net::listener;
+use holdfast_net::listener::{Listeners, Socket};
+use holdfast_net::tls::Tls;
 use holdfast_proto::etcd::etcdserverpb::Member;
 use tokio::runtime::Handle;
 
 use super::StartError;
 use super::home::Home;
-use crate::channel::Dialer;
 use crate::config::Config;
 use crate::data_dir::{DataDirError, Identity};
 use crate::limits::OpenFiles;
-use crate::listen::{self, Listeners, Socket};
 use crate::metrics::Metrics;
 use crate::node::{Call, CallError, Node};
 use crate::peer::addresses::Addresses;
@@ -24,7 +26,6 @@ use crate::peer::memory::{self, Memory};
 use crate::peer::serve::{MAX_MESSAGE, PeerService};
 use crate::peer::{self, Inbound, Transport};
 use crate::raft::Beginning;
-use crate::tls::Tls;
 use crate::{identity, logging, members};
 
 /// How long after a failed try this member is published again.
@@ -222,13 +223,13 @@ pub(super) fn peers(
         addresses,
         inbound,
         listen: Box::new(move || {
-            let options = listen::Options {
+            let options = listener::Options {
                 max_connections: PEER_CONNECTIONS.min(files.connections),
                 max_unfinished: MAX_MESSAGE,
                 keepalive_interval: Some(patience),
                 keepalive_timeout: patience,
                 endpoint: "peer",
-                ..listen::Options::default()
+                ..listener::Options::default()
             };
             let here = [Handle::current()];
             let listeners = Listeners::start(sockets, tls, service, &here, options)?;

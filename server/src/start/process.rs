@@ -5,14 +5,15 @@ use std::net::SocketAddr;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, ExitCode};
 
+use holdfast_net::tls::{Clients, Settings};
+use holdfast_net::url::ListenUrl;
 use tokio::runtime::Handle;
 
 use super::{API, CLIENTS, HTTP, METRICS, Running, StartError, notify, quarantine, start};
-use crate::config::{Config, ETCD_VERSION, HOLDFAST_VERSION, ListenUrl, Note};
+use crate::config::{Config, ETCD_VERSION, HOLDFAST_VERSION, Note};
 use crate::data_dir::is_quarantined;
 use crate::resource::KUBECONFIG;
 use crate::signals::Signals;
-use crate::tls::{Clients, Settings};
 use crate::{limits, logging};
 
 /// Runs a node as a process: until a signal, or until it cannot go on.

@@ -5,6 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_net::body::Body;
+use holdfast_net::listener;
+use holdfast_net::listener::{Arriving, Listeners, Peer, Serve};
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Request, Response, StatusCode};
 use http_body_util::Full;
@@ -14,8 +17,7 @@ use tonic::Code;
 use super::{bind, certificates, notify};
 use crate::config::Config;
 use crate::etcd::error::NOT_FOR_LEARNER;
-use crate::etcd::{Body, Status, codec};
-use crate::listen::{self, Arriving, Listeners, Peer, Serve};
+use crate::etcd::{Status, codec};
 use crate::logging;
 use crate::signals::Signals;
 
@@ -77,7 +79,7 @@ pub(super) async fn stay(config: &Config, reason: &str, signals: &mut Signals) -
     // If one port is taken, the others still tell the reason.
     for (urls, tls) in ports {
         let here = [Handle::current()];
-        let options = listen::Options::default();
+        let options = listener::Options::default();
         let listening = bind(urls).and_then(|sockets| {
             let tls = certificates::open(tls.clone())?;
             Ok(Listeners::start(

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::task::Waker;
 use std::time::Duration;
 
+use holdfast_net::shard::Mailbox;
 use holdfast_state::{ChangeSet, Reader};
 use parking_lot::{Condvar, Mutex};
 
@@ -19,7 +20,6 @@ use crate::api_marker::WatchRule;
 use crate::exec::{Clock, Queue, Work};
 use crate::logging;
 use crate::login::Caller;
-use crate::shard::Mailbox;
 
 /// With no stream open the worker sleeps on until this much has been published.
 const IDLE_BYTES: usize = 1024 * 1024;

@@ -6,14 +6,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use holdfast_testkit::{Cluster, built, check, eventually};
 use serde_json::{Value, json};
 
 use crate::custom;
 use crate::wire::{Answer, Connection, Event, Request, Watch, get, post, put};
-use holdfast_testkit::Cluster;
-use holdfast_testkit::built;
-use holdfast_testkit::check;
-use holdfast_testkit::eventually;
 
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 

@@ -5,6 +5,7 @@ use std::io::Write as _;
 use std::net::TcpStream;
 
 use bytes::Bytes;
+use holdfast_testkit::{Node, eventually, http as plain};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use hyper::client::conn::http2;
@@ -14,8 +15,6 @@ use tempfile::TempDir;
 
 use crate::shared::{Api, CONFIG_MAPS, config_map};
 use crate::wire::{Connection, Watch, get, post, put};
-use holdfast_testkit::eventually;
-use holdfast_testkit::{Node, http as plain};
 
 /// A request whose last byte never comes.
 fn unfinished(endpoint: &str, path: &str, length: usize) -> TcpStream {

@@ -4,11 +4,11 @@ use std::collections::HashSet;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use holdfast_testkit::http;
 use serde_json::{Value, json};
 
 use super::shared::{Api, CONFIG_MAPS, config_map, config_map_with, pod, rules};
 use super::wire::{JSON, MERGE, Request, delete, get, patch, post, post_text};
-use holdfast_testkit::http;
 
 const THERE: &str = "/api/v1/namespaces/default/configmaps/not-deleted";
 

@@ -4,7 +4,8 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdfast_server::tls::{Identity, Settings, Tls};
+use holdfast_net::tls::{Identity, Settings, Tls};
+use holdfast_testkit::certificates::Authority;
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -13,8 +14,6 @@ use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::sync::oneshot;
-
-use holdfast_testkit::certificates::Authority;
 
 /// It stops when it is dropped.
 pub(crate) struct Hook {

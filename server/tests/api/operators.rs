@@ -8,8 +8,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use holdfast_testkit::retry;
-use holdfast_testkit::{Node, free_port};
+use holdfast_testkit::{Node, free_port, retry};
 
 /// Tasks at the same time.
 const WORKERS: usize = 2;

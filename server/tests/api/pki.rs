@@ -3,12 +3,12 @@
 use std::path::Path;
 use std::process::Command;
 
+use holdfast_testkit::Node;
 use tempfile::TempDir;
 
 use crate::relay;
 use crate::shared::Api;
 use crate::wire::{Connection, get};
-use holdfast_testkit::Node;
 
 fn openssl(folder: &Path, words: &str) {
     let output = Command::new("openssl")

@@ -3,14 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, Weak};
 
+use holdfast_testkit::{Node, check, eventually};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::wire::{self, Answer, Connection, Event, Request, Watch};
 use crate::relay;
-use holdfast_testkit::Node;
-use holdfast_testkit::check;
-use holdfast_testkit::eventually;
 
 pub(crate) const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 pub(crate) const PODS: &str = "/api/v1/namespaces/default/pods";

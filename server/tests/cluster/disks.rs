@@ -1,10 +1,10 @@
 //! A leader whose disk is full or slow lets another member lead, and writes continue.
 
-use crate::clients::Clients as _;
-use holdfast_testkit::Cluster;
 use holdfast_testkit::disk::Disk;
-use holdfast_testkit::eventually_async;
 use holdfast_testkit::fault::Fault;
+use holdfast_testkit::{Cluster, eventually_async};
+
+use crate::clients::Clients as _;
 
 /// Writes through the second member until the first member no longer leads.
 async fn is_replaced(cluster: &Cluster) {

@@ -7,12 +7,9 @@ use std::process::Command;
 use holdfast_state::StateEngine as _;
 use holdfast_state::engine::rocks::{RocksEngine, RocksOptions};
 use holdfast_state::engine::{Batch, Family, Step};
+use holdfast_testkit::{Cluster, Node, Signal, check, eventually, http};
 
 use crate::clients::Clients as _;
-use holdfast_testkit::Cluster;
-use holdfast_testkit::check;
-use holdfast_testkit::eventually;
-use holdfast_testkit::{Node, Signal, http};
 
 fn copy(from: &Path, to: &Path) {
     let copied = Command::new("cp")

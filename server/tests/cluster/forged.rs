@@ -15,6 +15,7 @@ use holdfast_proto::peer::{
     AppendRequest, Entry, ForwardRequest, HashRequest, HealthRequest, HelloRequest, LeasesRequest,
     LogId, ReadIndexRequest, Remembered, SnapshotRequest, TransferLeaderRequest, Vote, VoteRequest,
 };
+use holdfast_testkit::{Cluster, NAMES, Node, eventually_async};
 use prost::Message as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
@@ -23,9 +24,6 @@ use tempfile::TempDir;
 
 use crate::clients::Clients as _;
 use crate::members::insist;
-use holdfast_testkit::Node;
-use holdfast_testkit::eventually_async;
-use holdfast_testkit::{Cluster, NAMES};
 
 /// Messages to each member.
 const MESSAGES: usize = 400;

@@ -7,14 +7,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use holdfast_client::Client;
+use holdfast_testkit::certificates::Authority;
+use holdfast_testkit::{Cluster, NAMES, Signal, eventually, eventually_async};
 use rustix::process::{Pid, kill_process};
 use tempfile::TempDir;
-
-use holdfast_testkit::Signal;
-use holdfast_testkit::certificates::Authority;
-use holdfast_testkit::eventually;
-use holdfast_testkit::eventually_async;
-use holdfast_testkit::{Cluster, NAMES};
 
 /// A program that runs. If the test fails, it shows what the program said.
 struct Program {

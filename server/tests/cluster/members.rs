@@ -12,15 +12,13 @@ use holdfast_proto::etcd::etcdserverpb::{
 };
 use holdfast_proto::peer::ReadIndexRequest;
 use holdfast_proto::peer::peer_client::PeerClient;
+use holdfast_testkit::{
+    Cluster, NAMES, Node, Signal, TIMEOUT, check, eventually, eventually_async,
+};
 use tempfile::TempDir;
 
 use crate::clients::Clients as _;
 use crate::upgrade::NEXT;
-use holdfast_testkit::check;
-use holdfast_testkit::eventually;
-use holdfast_testkit::eventually_async;
-use holdfast_testkit::{Cluster, NAMES, TIMEOUT};
-use holdfast_testkit::{Node, Signal};
 
 fn serializable() -> ListOptions {
     ListOptions {

@@ -2,11 +2,9 @@
 
 use std::process::Command;
 
+use holdfast_testkit::{Cluster, check, etcdctl, eventually, http};
+
 use crate::clients::Clients as _;
-use holdfast_testkit::Cluster;
-use holdfast_testkit::check;
-use holdfast_testkit::eventually;
-use holdfast_testkit::{etcdctl, http};
 
 /// The values of a metric, one for each peer.
 fn of_peers(endpoint: &str, name: &str) -> Vec<f64> {

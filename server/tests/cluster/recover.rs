@@ -6,11 +6,8 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use holdfast_client::{Client, ListOptions};
+use holdfast_testkit::{Cluster, NAMES, Node, eventually_async};
 use tempfile::TempDir;
-
-use holdfast_testkit::Node;
-use holdfast_testkit::eventually_async;
-use holdfast_testkit::{Cluster, NAMES};
 
 /// How long a test watches for something that must not happen.
 const SHORT: Duration = Duration::from_secs(3);

@@ -10,16 +10,12 @@ use holdfast_proto::etcd::etcdserverpb::{
 };
 use holdfast_proto::peer::peer_client::PeerClient;
 use holdfast_proto::peer::{AppendRequest, HelloRequest, MembersRequest, Vote};
+use holdfast_testkit::certificates::Authority;
+use holdfast_testkit::{Cluster, NAMES, Node, check, eventually, eventually_async};
 use tonic::transport::Channel;
 
 use crate::clients::Clients as _;
 use crate::members::insist;
-use holdfast_testkit::Node;
-use holdfast_testkit::certificates::Authority;
-use holdfast_testkit::check;
-use holdfast_testkit::eventually;
-use holdfast_testkit::eventually_async;
-use holdfast_testkit::{Cluster, NAMES};
 
 /// The flags of a member for TLS with its peers. Its certificate is `<name>.crt`.
 fn flags(authority: &Authority, name: &str) -> Vec<String> {

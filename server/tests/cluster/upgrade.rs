@@ -11,14 +11,12 @@ use std::time::Duration;
 
 use holdfast_client::{Keys, ListOptions};
 use holdfast_state::FEATURE_LEVEL;
+use holdfast_testkit::{Cluster, NAMES, Node, eventually_async};
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
 
 use crate::clients::Clients as _;
 use crate::members::insist;
-use holdfast_testkit::Node;
-use holdfast_testkit::eventually_async;
-use holdfast_testkit::{Cluster, NAMES};
 
 /// Starts the binary as the next version.
 pub(crate) const NEXT: &[&str] = &["env", "HOLDFAST_NEXT_VERSION=1"];

@@ -10,10 +10,10 @@ use holdfast_proto::etcd::etcdserverpb::{
     AuthEnableRequest, AuthRoleAddRequest, AuthRoleGrantPermissionRequest, AuthUserAddRequest,
     AuthUserGrantRoleRequest, AuthenticateRequest, RangeRequest,
 };
+use holdfast_testkit::Cluster;
 use tonic::Request;
 
 use crate::clients::Clients as _;
-use holdfast_testkit::Cluster;
 
 async fn add_user(client: &Client, name: &str) {
     let request = AuthUserAddRequest {

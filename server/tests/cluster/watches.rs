@@ -4,12 +4,10 @@ use std::time::Duration;
 
 use holdfast_client::raw::{End, Stream, StreamOptions};
 use holdfast_client::{Client, Keys, Options};
+use holdfast_testkit::{Cluster, Signal, TIMEOUT, eventually_async};
 use tonic::Code;
 
 use crate::clients::Clients as _;
-use holdfast_testkit::Signal;
-use holdfast_testkit::eventually_async;
-use holdfast_testkit::{Cluster, TIMEOUT};
 
 /// A client for each member. Its connection survives a long pause of the member.
 async fn clients(cluster: &Cluster) -> Vec<Client> {

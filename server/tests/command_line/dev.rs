@@ -6,12 +6,10 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
+use holdfast_testkit::{Node, Signal, eventually};
 use rustix::process::{Pid, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
-
-use holdfast_testkit::eventually;
-use holdfast_testkit::{Node, Signal};
 
 const HOLDFAST: &str = env!("CARGO_BIN_EXE_holdfast-tested");
 

@@ -13,12 +13,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use super::flags::holdfast;
-use super::units::{KUBEADM, arguments};
 use holdfast_testkit::certificates::Authority;
 use holdfast_testkit::real::check_version;
-use holdfast_testkit::{Node, free_port};
-use holdfast_testkit::{tool, tools};
+use holdfast_testkit::{Node, free_port, tool, tools};
+
+use super::flags::holdfast;
+use super::units::{KUBEADM, arguments};
 
 const PAGE: &str = include_str!("../../../docs/migrate.md");
 

@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
-use tempfile::TempDir;
-
 use holdfast_testkit::{Node, free_port, http};
+use tempfile::TempDir;
 
 /// Starts a node in a network namespace of its own, and returns the TCP ports on which it listens.
 fn ports_of(flags: &[&str], says: &str) -> BTreeSet<u16> {

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use holdfast_server::config::Invocation;
-
-use super::flags::holdfast;
 use holdfast_testkit::certificates::Authority;
 use holdfast_testkit::{Node, free_port, http};
+
+use super::flags::holdfast;
 
 /// What kubeadm 1.37 writes into `/etc/kubernetes/manifests/etcd.yaml` on the first machine of a control plane, without
 /// labels, probes and the like.

@@ -5,7 +5,6 @@ use holdfast_proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
 use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_proto::etcd::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
 use holdfast_proto::etcd::mvccpb::KeyValue;
-
 use holdfast_testkit::Node;
 
 /// A node with so little memory that most values are on disk.

@@ -5,7 +5,6 @@ use std::process::Command;
 use holdfast_client::Client;
 use holdfast_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
 use holdfast_proto::etcd::etcdserverpb::{AlarmRequest, AlarmType};
-
 use holdfast_testkit::Node;
 
 /// What etcdctl printed, to stdout if it succeeded, else to stderr.

@@ -3,9 +3,8 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use serde_json::Value;
-
 use holdfast_testkit::{Node, http};
+use serde_json::Value;
 
 /// What etcdctl printed, to stdout if it succeeded, else to stderr.
 fn etcdctl(node: &Node, arguments: &[&str]) -> Result<String, String> {

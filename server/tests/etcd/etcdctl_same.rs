@@ -5,13 +5,9 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
-use serde_json::json;
-
-use holdfast_testkit::check;
-use holdfast_testkit::eventually;
-use holdfast_testkit::http;
 use holdfast_testkit::real::{self, Etcd};
-use holdfast_testkit::{Node, etcdctl};
+use holdfast_testkit::{Node, check, etcdctl, eventually, http};
+use serde_json::json;
 
 /// How a command ended and what it printed.
 #[derive(Debug, PartialEq, Eq)]

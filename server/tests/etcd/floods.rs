@@ -5,8 +5,7 @@ use std::net::TcpStream;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use holdfast_testkit::eventually;
-use holdfast_testkit::{Node, http};
+use holdfast_testkit::{Node, eventually, http};
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 

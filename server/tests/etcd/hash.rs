@@ -9,11 +9,10 @@ use holdfast_proto::etcd::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, HashKvRequest, HashRequest, PutRequest, RequestOp,
     TxnRequest,
 };
-use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
-
 use holdfast_testkit::Node;
 use holdfast_testkit::real::{Etcd, peer_url};
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
 
 /// Random commands of the comparison.
 const STEPS: usize = 1_500;

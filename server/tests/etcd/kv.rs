@@ -10,10 +10,9 @@ use holdfast_proto::etcd::etcdserverpb::{
 };
 use holdfast_proto::health::HealthCheckRequest;
 use holdfast_proto::health::health_check_response::ServingStatus;
+use holdfast_testkit::Node;
 use prost::Message;
 use tonic::{Code, Status};
-
-use holdfast_testkit::Node;
 
 /// A fresh node and a client of it; the folder is deleted when it is dropped.
 async fn start() -> (tempfile::TempDir, Node, Client) {

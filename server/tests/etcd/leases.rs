@@ -4,12 +4,10 @@ use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use serde_json::{Value, json};
-
-use holdfast_testkit::eventually;
 use holdfast_testkit::http::{self, post};
 use holdfast_testkit::real::{self, Etcd};
-use holdfast_testkit::{Node, etcdctl};
+use holdfast_testkit::{Node, etcdctl, eventually};
+use serde_json::{Value, json};
 
 fn start() -> (tempfile::TempDir, Node) {
     let folder = tempfile::tempdir().unwrap();

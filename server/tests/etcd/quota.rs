@@ -7,10 +7,8 @@ use holdfast_proto::etcd::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmType, CompactionRequest, DefragmentRequest, DeleteRangeRequest,
     PutRequest, RangeRequest, RequestOp, StatusRequest, StatusResponse, TxnRequest,
 };
+use holdfast_testkit::{Node, eventually_async};
 use tonic::{Code, Status};
-
-use holdfast_testkit::Node;
-use holdfast_testkit::eventually_async;
 
 const QUOTA: i64 = 24 << 20;
 const VALUE: usize = 512 << 10;

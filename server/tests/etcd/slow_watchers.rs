@@ -5,12 +5,10 @@ use std::time::Duration;
 use holdfast_proto::etcd::etcdserverpb::watch_client::WatchClient;
 use holdfast_proto::etcd::etcdserverpb::watch_request::RequestUnion;
 use holdfast_proto::etcd::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
+use holdfast_testkit::{Node, eventually};
 use tokio_stream::StreamExt as _;
 use tonic::Streaming;
 use tonic::transport::{Channel, Endpoint};
-
-use holdfast_testkit::Node;
-use holdfast_testkit::eventually;
 
 const CONNECTIONS: usize = 10;
 const WATCHERS: usize = 100;

@@ -13,13 +13,11 @@ use holdfast_proto::etcd::etcdserverpb::{
     SnapshotRequest, TxnRequest,
 };
 use holdfast_proto::etcd::mvccpb::{Event, KeyValue};
+use holdfast_testkit::real::{Etcd, check_version, peer_url, says};
+use holdfast_testkit::{Node, eventually_async, http};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use sha2::{Digest, Sha256};
-
-use holdfast_testkit::eventually_async;
-use holdfast_testkit::real::{Etcd, check_version, peer_url, says};
-use holdfast_testkit::{Node, http};
 
 fn seeded() -> StdRng {
     let seed = holdfast_testkit::seed();

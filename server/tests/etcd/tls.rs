@@ -8,16 +8,15 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use holdfast_client::Client;
-use holdfast_server::tls::{Identity, Protocol, Settings, Tls};
+use holdfast_net::tls::{Identity, Protocol, Settings, Tls};
+use holdfast_testkit::certificates::Authority;
+use holdfast_testkit::{Node, http as plain, real};
 use http::Request;
 use http_body_util::{BodyExt as _, Full};
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tempfile::TempDir;
 use tokio::net::TcpStream;
-
-use holdfast_testkit::certificates::Authority;
-use holdfast_testkit::{Node, http as plain, real};
 
 /// A node whose clients need a certificate.
 struct Secure {

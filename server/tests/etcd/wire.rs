@@ -17,6 +17,8 @@ use holdfast_proto::etcd::etcdserverpb::{
     TxnRequest, WatchCreateRequest, WatchRequest,
 };
 use holdfast_proto::health::HealthCheckRequest;
+use holdfast_testkit::fault::traced;
+use holdfast_testkit::{Node, Signal, eventually_async};
 use http::{Request, Response, StatusCode};
 use http_body::Frame;
 use http_body_util::BodyExt;
@@ -25,9 +27,6 @@ use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message;
 use tokio::task::JoinHandle;
-
-use holdfast_testkit::eventually_async;
-use holdfast_testkit::{Node, Signal, fault::traced};
 
 /// A request body that a test writes to.
 #[derive(Clone, Default)]

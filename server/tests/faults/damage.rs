@@ -6,11 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use holdfast_client::Client;
+use holdfast_testkit::fault::traced;
+use holdfast_testkit::{Node, check, eventually_async};
 use serde_json::Value;
-
-use holdfast_testkit::check;
-use holdfast_testkit::eventually_async;
-use holdfast_testkit::{Node, fault::traced};
 
 /// Starts a node that must end by itself; the error of its last line, after checks that hold for every refusal.
 fn refusal(data: &Path) -> String {

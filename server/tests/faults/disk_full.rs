@@ -3,18 +3,16 @@
 use std::time::Duration;
 
 use holdfast_client::Client;
+use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_proto::etcd::etcdserverpb::{
     AlarmRequest, CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp,
-    StatusRequest, TxnRequest, request_op::Request,
+    StatusRequest, TxnRequest,
 };
+use holdfast_testkit::disk::Disk;
+use holdfast_testkit::{Node, eventually, eventually_async};
 use rustix::process::Signal;
 use tokio::task::JoinHandle;
 use tonic::{Code, Status};
-
-use holdfast_testkit::Node;
-use holdfast_testkit::disk::Disk;
-use holdfast_testkit::eventually;
-use holdfast_testkit::eventually_async;
 
 const MIB: u64 = 1 << 20;
 /// The smallest budget: 16 MiB of memtables. All writes are accepted while 2 segments and twice that fit: 160 MiB.

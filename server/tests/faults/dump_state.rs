@@ -5,10 +5,9 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::process::Command;
 
-use serde_json::{Value, json};
-
 use holdfast_testkit::Node;
 use holdfast_testkit::http::post;
+use serde_json::{Value, json};
 
 fn dump(data: &Path, flags: &[&str]) -> (bool, String, String) {
     let output = Command::new(env!("CARGO_BIN_EXE_holdfast-tested"))

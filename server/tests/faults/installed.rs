@@ -11,7 +11,6 @@ use holdfast_state::engine::place::Place;
 use holdfast_state::engine::rocks::{RocksEngine, RocksOptions};
 use holdfast_state::snapshot::{Arrived, CHUNK, Received};
 use holdfast_state::{Machine, Options};
-
 use holdfast_testkit::{Node, Signal};
 
 async fn connect(node: &Node) -> Client {

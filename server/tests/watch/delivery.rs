@@ -6,10 +6,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_net::shard::Shards;
 use holdfast_proto::etcd::etcdserverpb::WatchCreateRequest;
 use holdfast_proto::etcd::etcdserverpb::watch_request::RequestUnion;
 use holdfast_server::exec::{Exec, SystemClock, Threads};
-use holdfast_server::shard::Shards;
 use holdfast_server::watch::{Hub, Identity, Options};
 use holdfast_state::ChangeSet;
 use http_body_util::BodyExt;

@@ -8,7 +8,8 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use holdfast_proto::command::{Batch, Command, command::Op};
+use holdfast_proto::command::command::Op;
+use holdfast_proto::command::{Batch, Command};
 use holdfast_proto::etcd::etcdserverpb::request_op::Request as TxnOp;
 use holdfast_proto::etcd::etcdserverpb::watch_request::RequestUnion;
 use holdfast_proto::etcd::etcdserverpb::{

@@ -1,5 +1,6 @@
 //! Members that come and go, and leaders that hand over, under load.
 
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
@@ -8,7 +9,6 @@ use holdfast_proto::etcd::etcdserverpb::cluster_client::ClusterClient;
 use holdfast_proto::etcd::etcdserverpb::{
     Member, MemberAddRequest, MemberListRequest, MemberRemoveRequest, MoveLeaderRequest,
 };
-use std::sync::atomic::Ordering;
 
 use super::{Nemesis, Struck, last};
 use crate::cluster::connection::Connection;

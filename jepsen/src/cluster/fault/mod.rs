@@ -23,13 +23,12 @@ use rand::seq::SliceRandom;
 use self::kinds::What;
 pub(crate) use self::kinds::{KINDS, Kind, Need, Site, environment, find};
 use super::connection::Connection;
-use super::convergence;
 use super::history::{Fault, Outcome};
 use super::members::Cluster;
 use super::model::Op;
 use super::node::{name, names};
-use super::traffic;
 use super::world::World;
+use super::{convergence, traffic};
 use crate::sim::SimRng;
 
 /// How long a cluster that is whole may be without a leader before a fault is called off.

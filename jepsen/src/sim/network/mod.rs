@@ -23,12 +23,12 @@ use std::time::Duration;
 
 use futures_util::future::{AbortHandle, Abortable, Either, select};
 use futures_util::{StreamExt, stream};
+use holdfast_net::BoxFuture;
 use holdfast_proto::peer::{
     AppendReply, AppendRequest, ForwardReply, ForwardRequest, HashReply, HashRequest, HelloReply,
     HelloRequest, LeasesReply, LeasesRequest, ReadIndexReply, ReadIndexRequest, SnapshotReply,
     SnapshotRequest, TransferLeaderReply, TransferLeaderRequest, VoteReply, VoteRequest,
 };
-use holdfast_server::node::BoxFuture;
 use holdfast_server::peer::greeting::Greeter;
 use holdfast_server::peer::{Answers, Inbound, LinkError, Peer, Requests, Transport};
 use openraft_rt::{AsyncRuntime, Instant, Watch, WatchReceiver, WatchSender};

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::{FutureExt, StreamExt};
+use holdfast_net::BoxFuture;
 use holdfast_proto::peer::append_reply::Result as Appended;
 use holdfast_proto::peer::{
     AppendReply, AppendRequest, ForwardReply, ForwardRequest, HashReply, HashRequest, HelloReply,
@@ -12,7 +13,6 @@ use holdfast_proto::peer::{
     SnapshotRequest, TransferLeaderReply, TransferLeaderRequest, VoteReply, VoteRequest,
     snapshot_reply,
 };
-use holdfast_server::node::BoxFuture;
 use holdfast_server::peer::{Answers, LinkError, Peer, Requests};
 use parking_lot::Mutex;
 

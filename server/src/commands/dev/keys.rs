@@ -1,9 +1,8 @@
 //! Keys that are pressed at the terminal, each as it comes, without Enter.
 
-use std::future;
 use std::io::{self, IsTerminal as _, Stdin};
-use std::thread;
 use std::time::Duration;
+use std::{future, thread};
 
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::process::getpgrp;

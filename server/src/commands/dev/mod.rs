@@ -16,19 +16,18 @@ use std::process::{ExitCode, ExitStatus};
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use holdfast_net::dialer::Dialer;
+use holdfast_net::tls::Tls;
 use rustix::process::Signal;
 
 use self::folder::Folder;
 use self::keys::Keys;
 use self::process::Process;
 use self::screen::Screen;
-use crate::channel::Dialer;
-use crate::config::Config;
-use crate::config::{DevOptions, DevRestartOptions, HOLDFAST_VERSION};
+use crate::config::{Config, DevOptions, DevRestartOptions, HOLDFAST_VERSION};
 use crate::resource::Pki;
 use crate::signals::Signals;
 use crate::text::{Align, table};
-use crate::tls::Tls;
 
 /// How often the nodes are looked at.
 const PERIOD: Duration = Duration::from_millis(500);

@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
+use holdfast_net::dialer::Dialer;
 use holdfast_proto::etcd::etcdserverpb::StatusResponse;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::folder::Folder;
 use super::{Failure, STOP_PATIENCE};
-use crate::channel::Dialer;
 use crate::commands::status::ask::{Endpoint, Silence};
 use crate::commands::status::{role, size};
 

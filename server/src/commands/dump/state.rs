@@ -20,10 +20,11 @@ pub fn run(options: &DumpStateOptions) -> ExitCode {
 }
 
 fn print(options: &DumpStateOptions) -> Result<(), String> {
+    use holdfast_state::engine::rocks::RocksEngine;
+
     use super::DumpError;
     use super::items::Printer;
     use crate::logging;
-    use holdfast_state::engine::rocks::RocksEngine;
 
     data_dir::existing_wal(&options.data_dir, None).map_err(|error| error.to_string())?;
     if let Some(holder) = data_dir::holder(&options.data_dir) {

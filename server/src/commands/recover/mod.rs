@@ -31,11 +31,10 @@ use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
+use self::survey::{Survey, Verdict};
 use crate::config::RecoverOptions;
 use crate::data_dir::{DataDirError, Recovering};
 use crate::logging;
-
-use self::survey::{Survey, Verdict};
 
 /// What went wrong; the text is for whoever ran the command.
 type Failure = Box<dyn std::error::Error + Send + Sync>;

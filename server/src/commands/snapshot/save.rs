@@ -7,6 +7,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
+use holdfast_net::dialer;
+use holdfast_net::dialer::{Connector as _, Dialer};
+use holdfast_net::tls::{Settings, Tls};
 use holdfast_proto::etcd::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 use http::{HeaderMap, Request};
 use http_body_util::{BodyExt as _, Full};
@@ -15,11 +18,9 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message as _;
 
 use super::{Failure, Progress, file, say};
-use crate::channel::{self, Connector as _, Dialer};
 use crate::commands::explain;
 use crate::etcd::codec;
 use crate::text::human;
-use crate::tls::{Settings, Tls};
 
 /// How long the connection may take.
 const CONNECT: Duration = Duration::from_secs(5);
@@ -93,7 +94,7 @@ async fn fetch(dialer: &Dialer, endpoint: &str, out: &mut File) -> Result<String
     let response = tokio::select! {
         // If the connection has ended, it knows why better than the request.
         biased;
-        ended = &mut connection => return Err(complain(channel::reason(ended)).into()),
+        ended = &mut connection => return Err(complain(dialer::reason(ended)).into()),
         response = client.send_request(request) => response?,
     };
     tokio::spawn(connection);
@@ -166,8 +167,9 @@ fn refused(endpoint: &str, headers: &HeaderMap) -> Result<(), Failure> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use holdfast_testkit::fuzz::fuzz_unlimited;
+
+    use super::*;
 
     #[test]
     fn only_complete_messages_are_read_from_any_input() {

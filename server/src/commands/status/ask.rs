@@ -5,6 +5,8 @@ use std::io;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use holdfast_net::dialer;
+use holdfast_net::dialer::{Channel, Connection, Dialer};
 use holdfast_proto::etcd::etcdserverpb::cluster_client::ClusterClient;
 use holdfast_proto::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
 use holdfast_proto::etcd::etcdserverpb::{
@@ -13,7 +15,6 @@ use holdfast_proto::etcd::etcdserverpb::{
 use holdfast_state::auth::Denial;
 use tonic::{Code, Response, Status};
 
-use crate::channel::{self, Channel, Connection, Dialer};
 use crate::commands::explain;
 use crate::etcd::error;
 
@@ -126,7 +127,7 @@ impl Endpoint {
         {
             return Ok((channel, connection));
         }
-        let opened = channel::open(&self.dialer, &self.url, self.patience).await;
+        let opened = dialer::open(&self.dialer, &self.url, self.patience).await;
         opened.map_err(|error| match error.kind() {
             io::ErrorKind::ConnectionRefused => Silence::Refused,
             io::ErrorKind::TimedOut => {

@@ -7,14 +7,14 @@ use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use futures_util::future::join_all;
+use holdfast_net::dialer::Dialer;
+use holdfast_net::tls::Tls;
 use holdfast_proto::etcd::etcdserverpb::{Member, StatusResponse};
 
 use self::ask::{Endpoint, Silence};
 use self::report::{Report, Row};
 pub(crate) use self::report::{role, size};
-use crate::channel::Dialer;
 use crate::config::StatusOptions;
-use crate::tls::Tls;
 
 /// Asks, prints, and tells by its exit code whether all is well.
 pub fn run(options: &StatusOptions) -> ExitCode {

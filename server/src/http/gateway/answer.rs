@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes, BytesMut};
+use holdfast_net::body::{Body, BrokenOff};
 use http_body::Frame;
 use http_body_util::Full;
 use prost_reflect::MessageDescriptor;
@@ -15,8 +16,8 @@ use tonic::Code;
 use super::failure;
 use super::requests::Complaint;
 use super::write::{self, Malformed, Writer};
-use crate::etcd::codec::{BrokenOff, PREFIX};
-use crate::etcd::{Body, Status, error};
+use crate::etcd::codec::PREFIX;
+use crate::etcd::{Status, error};
 
 /// Writes an error as etcd's gateway does; it never has details.
 pub(super) fn put_error(status: &Status, json: &mut Vec<u8>) {

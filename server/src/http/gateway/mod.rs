@@ -14,6 +14,8 @@ use std::sync::LazyLock;
 use std::task::Poll;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use holdfast_net::body::{Body, BrokenOff};
+use holdfast_net::listener::{Arriving, Peer};
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, WWW_AUTHENTICATE};
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http_body::{Body as _, Frame};
@@ -24,11 +26,8 @@ use tokio::time::{Instant, timeout_at};
 use tonic::Code;
 
 use self::requests::{Complaint, Requests};
-use crate::etcd::codec::{BrokenOff, Inbound, PREFIX, put_prefix};
-use crate::etcd::{
-    Body, Frames, RECEIVE_SLACK, Rpc, Service, Status, error, parse_timeout, promptly,
-};
-use crate::listen::{Arriving, Peer};
+use crate::etcd::codec::{Inbound, PREFIX, put_prefix};
+use crate::etcd::{Frames, RECEIVE_SLACK, Rpc, Service, Status, error, parse_timeout, promptly};
 
 /// How much longer than the longest message its JSON may be: base64 takes a third more, names and blanks the rest.
 const JSON_FACTOR: usize = 2;

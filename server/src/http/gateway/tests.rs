@@ -7,13 +7,12 @@ use std::task::Context;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use holdfast_proto::etcd::etcdserverpb as pb;
-use holdfast_proto::etcd::mvccpb;
+use holdfast_proto::etcd::{etcdserverpb as pb, mvccpb};
+use holdfast_testkit::fuzz::fuzz_unlimited;
 use prost_reflect::{DescriptorPool, DynamicMessage};
 
 use super::*;
 use crate::etcd::codec;
-use holdfast_testkit::fuzz::fuzz_unlimited;
 
 fn pool() -> DescriptorPool {
     static POOL: LazyLock<DescriptorPool> =
@@ -330,7 +329,7 @@ async fn a_long_answer_is_valid_json_only_if_the_whole_call_succeeded() {
     };
     let whole = codec::frame(&range);
     let rest = |from: usize| Frame::data(whole.slice(from..));
-    let success = || Frame::trailers(codec::success());
+    let success = || Frame::trailers(holdfast_net::body::success());
     let failure = || Frame::trailers(codec::failure(&error::STORE_FAULT));
     for cut in [0, 3, PREFIX, 40, PREFIX + 3 * 14, whole.len() - 1] {
         let answered = |frames: Vec<Frame<Bytes>>| {
@@ -451,7 +450,7 @@ async fn a_stream_ends_with_an_error_when_its_time_is_up() {
         );
         text_of(Body::Other(Box::pin(lines)))
     };
-    let ended = vec![Frame::trailers(codec::success())];
+    let ended = vec![Frame::trailers(holdfast_net::body::success())];
     let text = lines(ended, true, 60_000).await;
     assert_eq!(text, (format!("{line}\n"), false));
     let text = lines(Vec::new(), false, 10).await;
@@ -552,7 +551,7 @@ fn an_answer_is_valid_json_unless_it_breaks_off() {
     fuzz_unlimited("unary", 20_000, |input| {
         let mut given = 0;
         for descriptor in &descriptors {
-            for end in [Some(codec::success()), None] {
+            for end in [Some(holdfast_net::body::success()), None] {
                 let (first, body) = answered(input, end);
                 let Ok(body) = answer::whole_or_pieces(body, first, descriptor) else {
                     continue;

@@ -5,12 +5,13 @@
 //! memory, whatever its size. That works because this server has encoded all messages: fields come in the order of
 //! their numbers, elements of a list one after the other, and a field at its default is not there.
 
+use std::io::Write as _;
+
 use base64::display::Base64Display;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Buf;
 use prost::encoding::{WireType, decode_key, decode_varint};
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
-use std::io::Write as _;
 
 /// The bytes are not an encoded message of the expected kind.
 #[derive(Debug, thiserror::Error)]

@@ -5,12 +5,12 @@ use holdfast_machinery::admission::noderestriction::other_uid;
 use holdfast_machinery::auth::User;
 use holdfast_machinery::json::{Value, json};
 use holdfast_machinery::meta::status::{About, Fault, FieldError, Status};
+use holdfast_net::body::Body;
 use holdfast_state::View;
 use http::header::CACHE_CONTROL;
 use http::{HeaderValue, Response, StatusCode};
 use serde::Deserialize as _;
 
-use crate::etcd::Body;
 use crate::resource::objects::Change;
 use crate::resource::reply::{self, Reply};
 use crate::resource::request::Request;
@@ -177,7 +177,7 @@ impl Api {
             .account_keys()?
             .public
             .iter()
-            .map(|key| key.in_set())
+            .filter_map(|key| serde_json::from_value(key.in_set()).ok())
             .collect();
         let issuer = settings.issuers.first().map_or("", String::as_str);
         let (media, document) = if wants_keys {

@@ -7,6 +7,7 @@ use holdfast_machinery::auth::rbac::Rule;
 use holdfast_machinery::auth::{Action, MASTERS, escalation, rbac};
 use holdfast_machinery::json::Value;
 use holdfast_machinery::meta::status::{About, Reason, Status};
+use holdfast_net::tls::Holder;
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::pem::parse_x509_pem;
 use x509_parser::prelude::FromDer as _;
@@ -15,7 +16,6 @@ use super::{Plugin, Proof};
 use crate::resource::objects::Change;
 use crate::resource::request::Request;
 use crate::resource::{Api, meta};
-use crate::tls::Holder;
 
 const CERTIFICATES: &str = "certificates.k8s.io";
 

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use holdfast_machinery::auth::{Action, User};
 use holdfast_machinery::meta::status::{Reason, Status};
+use holdfast_net::body::Body;
+use holdfast_net::listener::{Arriving, Peer, Serve};
 use http::Response;
 
 use super::{Sent, pages};
-use crate::etcd::Body;
-use crate::listen::{Arriving, Peer, Serve};
 use crate::resource::access::Pass;
 use crate::resource::access::audit::Trail;
 use crate::resource::request::path::Path;
@@ -123,7 +123,7 @@ impl Api {
             *trail = audit.begin(peer, asked, known.as_ref().ok().map(|pass| &*pass.user));
         }
         let mut pass = known.map_err(|why| {
-            crate::logging::debug!(why, peer = %peer.address, "a client of the resource API is not known");
+            tracing::debug!(why, peer = %peer.address, "a client of the resource API is not known");
             trail.annotate("holdfast/authentication-failure", &why);
             Status::new(Reason::Unauthorized, "Unauthorized")
         })?;

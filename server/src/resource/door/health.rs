@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use holdfast_machinery::json::{Value, json};
 use holdfast_machinery::meta::status::Status;
+use holdfast_net::body::Body;
 use http::{HeaderValue, Response, StatusCode};
 use tokio::sync::watch;
 
-use crate::etcd::Body;
 use crate::resource::reply::{List, Reply};
 use crate::resource::request::Request;
 use crate::resource::request::path::Query;

@@ -11,6 +11,9 @@ use bytes::Bytes;
 use futures_util::stream;
 use holdfast_machinery::meta::status::{Reason, Status};
 use holdfast_machinery::scheme::kind::Kind;
+use holdfast_net::body::Body;
+use holdfast_net::listener::{Arriving, Broken};
+use holdfast_net::offload::Wanted;
 use http::{HeaderValue, Response, StatusCode};
 use http_body_util::{BodyExt, LengthLimitError, Limited, StreamBody};
 use tokio::runtime::Handle;
@@ -25,9 +28,6 @@ use super::reply::{self, Reply};
 use super::request::path::{Path, Target};
 use super::request::{Request, negotiate, options};
 use super::{Api, error, face, meta, strategy};
-use crate::etcd::offload::Wanted;
-use crate::etcd::{self, Body};
-use crate::listen::{Arriving, Broken};
 use crate::metrics;
 use crate::node::CallError;
 
@@ -253,7 +253,7 @@ impl Api {
         let done = large.run(Some(LARGE_PATIENCE), work).await;
         done.unwrap_or_else(|error| {
             // Only a request that never had its turn has certainly changed nothing.
-            if error != etcd::error::TIMEOUT {
+            if error != holdfast_net::offload::OffloadError::Timeout {
                 return Err(error::of_call(CallError::Stopped));
             }
             let message = "other large requests take too long, please try again later";

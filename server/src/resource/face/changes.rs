@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_machinery::json::{Text, Value, json};
+use holdfast_net::body::Body;
 use holdfast_proto::etcd::mvccpb::event::EventType;
 use holdfast_proto::etcd::mvccpb::{Event, KeyValue};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
@@ -18,7 +19,6 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::Viewer;
 use super::keys::ALL;
-use crate::etcd::Body;
 use crate::resource::live::Catalogue;
 use crate::resource::objects::Registry;
 use crate::resource::request::path::Query;

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use holdfast_machinery::json::{Value, json};
+use holdfast_net::dialer::Dialer;
 use holdfast_proto::etcd::etcdserverpb::{Member, StatusResponse};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use crate::channel::Dialer;
 use crate::commands::status::ask::{Endpoint, Silence};
 use crate::commands::status::role;
 use crate::config::ETCD_VERSION;

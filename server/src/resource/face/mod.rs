@@ -14,13 +14,13 @@ use bytes::Bytes;
 use holdfast_machinery::auth::{MASTERS, User};
 use holdfast_machinery::json::Value;
 use holdfast_machinery::meta::status::Status;
+use holdfast_net::body::Body;
+use holdfast_net::dialer::Dialer;
 use holdfast_state::View;
 use http::header::{ACCEPT, CONTENT_SECURITY_POLICY, HeaderName, VARY};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 
 pub(crate) use self::keys::Keys;
-use crate::channel::Dialer;
-use crate::etcd::Body;
 use crate::resource::request::Asked;
 use crate::resource::request::path::{Path, Query};
 use crate::resource::{Api, reply, unknown};

@@ -220,7 +220,7 @@ async fn done(api: &Api, graph: &Graph, task: &Task) -> bool {
     match done {
         Ok(is_done) => is_done,
         Err(error) => {
-            crate::logging::debug!(
+            tracing::debug!(
                 error = error.message,
                 ?task,
                 "a background task failed; will retry"

@@ -8,11 +8,11 @@ use bytes::Bytes;
 use holdfast_machinery::json::{Value, json};
 use holdfast_machinery::scheme::kind::Kinds;
 use holdfast_machinery::{discovery, openapi};
+use holdfast_net::body::Body;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, EXPIRES, IF_NONE_MATCH, LOCATION, VARY};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 
 use crate::config::HOLDFAST_VERSION;
-use crate::etcd::Body;
 use crate::resource::objects::stored;
 use crate::resource::reply;
 use crate::resource::request::negotiate;

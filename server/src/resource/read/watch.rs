@@ -12,6 +12,7 @@ use holdfast_machinery::meta::status::{Fault, FieldError, Status};
 use holdfast_machinery::printers;
 use holdfast_machinery::printers::Include;
 use holdfast_machinery::scheme::kind::Kind;
+use holdfast_net::body::Body;
 use holdfast_proto::etcd::mvccpb::Event;
 use holdfast_proto::etcd::mvccpb::event::EventType;
 use holdfast_state::Record;
@@ -24,7 +25,6 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::Version;
 use super::pick::{Wanted, node};
-use crate::etcd::Body;
 use crate::resource::access::fairness::{Room, STREAMED_BYTES, Unread};
 use crate::resource::live::Catalogue;
 use crate::resource::objects::glance::Selection;

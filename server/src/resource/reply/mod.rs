@@ -15,6 +15,7 @@ use holdfast_machinery::meta::status::Status;
 use holdfast_machinery::printers;
 use holdfast_machinery::printers::{Include, ListRows};
 use holdfast_machinery::scheme::kind::Kind;
+use holdfast_net::body::{Body, BrokenOff};
 use holdfast_state::Record;
 use http::header::{
     CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, HeaderName, RETRY_AFTER, VARY, WARNING,
@@ -23,8 +24,6 @@ use http::{HeaderValue, Response, StatusCode};
 use http_body::Frame;
 use http_body_util::{Full, StreamBody};
 
-use crate::etcd::Body;
-use crate::etcd::codec::BrokenOff;
 use crate::resource::access::fairness::STREAMED_BYTES;
 use crate::resource::objects::stored;
 use crate::resource::request::negotiate::Form;

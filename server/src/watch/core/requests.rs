@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_net::shard::Mailbox;
 use holdfast_state::auth::{Asked, Caller as Known, Denial};
 use holdfast_state::{Reader, StoreError};
 
@@ -13,7 +14,6 @@ use super::super::watcher::{State, StreamState, Watcher};
 use super::{Core, Shard};
 use crate::api_marker::WatchRule;
 use crate::login::Caller;
-use crate::shard::Mailbox;
 
 impl Core {
     pub(super) fn command(&mut self, command: Command, now: Duration) -> Result<(), StoreError> {

@@ -5,6 +5,8 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use holdfast_testkit::certificates::Authority;
+use holdfast_testkit::{eventually, free_port};
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -14,9 +16,6 @@ use crate::compared::upstream::Program;
 use crate::relay;
 use crate::shared::{Api, NAMESPACES, deployment};
 use crate::wire::{MERGE, delete, get, patch, post};
-use holdfast_testkit::certificates::Authority;
-use holdfast_testkit::eventually;
-use holdfast_testkit::free_port;
 
 const JOINING: &str = "abcdef.0123456789abcdef";
 const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";

@@ -2,13 +2,13 @@
 
 use std::process::Command;
 
+use holdfast_testkit::{Node, etcdctl, http};
 use serde_json::json;
 use tempfile::TempDir;
 
 use super::{RBAC, binding};
 use crate::shared::{Api, PODS, pod};
 use crate::wire::{get, post};
-use holdfast_testkit::{Node, etcdctl, http};
 
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 

@@ -1,9 +1,10 @@
 //! A user who floods the server gets 429, and holds up nobody else.
 
+use holdfast_testkit::eventually;
+
 use super::{RBAC, binding};
 use crate::shared::{Api, CONFIG_MAPS, config_map};
 use crate::wire::{get, post};
-use holdfast_testkit::eventually;
 
 #[test]
 fn a_flood_fills_only_the_queue_of_its_own_user() {

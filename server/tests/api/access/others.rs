@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
+use holdfast_testkit::eventually;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -10,7 +11,6 @@ use super::{Signer, flag, now, whoami};
 use crate::hook::Hook;
 use crate::shared::{Api, PODS};
 use crate::wire::get;
-use holdfast_testkit::eventually;
 
 /// An issuer, and the key that it publishes.
 fn issuer() -> (Hook, Arc<Mutex<Signer>>) {

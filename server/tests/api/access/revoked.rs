@@ -1,12 +1,11 @@
 //! A right begins and ends at one revision, on all members.
 
+use holdfast_testkit::{Signal, eventually};
 use serde_json::json;
 
 use super::{ACCOUNTS, RBAC, binding, send};
 use crate::shared::{Api, CONFIG_MAPS, NAMESPACES, config_map};
 use crate::wire::{Connection, MERGE, Watch, delete, get, patch, post};
-use holdfast_testkit::Signal;
-use holdfast_testkit::eventually;
 
 #[test]
 fn a_member_that_lags_behind_neither_uses_a_right_that_is_gone_nor_refuses_a_new_one() {

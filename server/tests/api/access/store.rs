@@ -3,6 +3,8 @@
 
 use std::process::Command;
 
+use holdfast_testkit::certificates::Authority;
+use holdfast_testkit::{Node, eventually, http};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -11,9 +13,6 @@ use super::{RBAC, binding};
 use crate::cluster::Requests as _;
 use crate::shared::{Api, CONFIG_MAPS, config_map, etcdctl_flags};
 use crate::wire::{Connection, get};
-use holdfast_testkit::certificates::Authority;
-use holdfast_testkit::eventually;
-use holdfast_testkit::{Node, http};
 
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 const READ_SECRET: &str = "get /registry/secrets/default/s";

@@ -2,6 +2,8 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use holdfast_testkit::certificates::Authority;
+use holdfast_testkit::eventually;
 use rcgen::DnType;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -10,8 +12,6 @@ use super::{ACCOUNTS, Signer, claims_of, events_until, flag, name_in, now, part,
 use crate::relay;
 use crate::shared::{Api, PODS, pod};
 use crate::wire::{MERGE, delete, get, patch};
-use holdfast_testkit::certificates::Authority;
-use holdfast_testkit::eventually;
 
 const ROBOT: Option<&str> = Some("system:serviceaccount:default:robot");
 

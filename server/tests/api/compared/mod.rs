@@ -14,7 +14,9 @@ use std::io::{BufReader, Write as _};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use flate2::{Compression, read::GzDecoder, write::GzEncoder};
+use flate2::Compression;
+use flate2::read::GzDecoder;
+use flate2::write::GzEncoder;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

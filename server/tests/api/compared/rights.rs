@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use holdfast_testkit::eventually;
 use rcgen::{CertificateParams, DnType, KeyPair};
 use regex::Regex;
 use serde::{Deserialize, Serialize};
@@ -17,7 +18,6 @@ use crate::access::RBAC;
 use crate::relay;
 use crate::shared::Api;
 use crate::wire::{self, Connection, Request, Watch};
-use holdfast_testkit::eventually;
 
 /// Each token is the name that the steps use.
 const TOKENS: &str = r#"nobody,system:serviceaccount:default:nobody,1,"system:serviceaccounts,system:serviceaccounts:default"

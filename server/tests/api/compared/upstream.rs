@@ -3,15 +3,13 @@
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
+use holdfast_testkit::certificates::Authority;
+use holdfast_testkit::{check, eventually, free_port, real};
 use serde_json::json;
 use tempfile::TempDir;
 
 use crate::relay;
 use crate::wire::{Connection, get, post};
-use holdfast_testkit::certificates::Authority;
-use holdfast_testkit::check;
-use holdfast_testkit::eventually;
-use holdfast_testkit::{free_port, real};
 
 /// It is killed when it is dropped.
 pub(crate) struct Upstream {

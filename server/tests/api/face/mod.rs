@@ -5,11 +5,9 @@ mod browser;
 use std::path::Path;
 
 use browser::Browser;
-use serde_json::{Value, json};
-
-use holdfast_testkit::eventually;
 use holdfast_testkit::http::{self, Answer};
-use holdfast_testkit::{Node, free_port};
+use holdfast_testkit::{Node, eventually, free_port};
+use serde_json::{Value, json};
 
 /// Where the resource API of a node listens.
 struct Api(String);

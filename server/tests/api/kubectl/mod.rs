@@ -35,9 +35,8 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use case::Case;
-use run::Target;
-
 use holdfast_testkit::{Cluster, free_port};
+use run::Target;
 
 /// Cases at the same time.
 const WORKERS: usize = 4;

@@ -6,13 +6,12 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use holdfast_testkit::{http, retry};
 use serde_json::json;
 use tempfile::TempDir;
 
 use super::case::{Case, Step, words};
 use super::expected::is_so;
-use holdfast_testkit::http;
-use holdfast_testkit::retry;
 
 /// How long a test waits for something that must happen.
 const PATIENCE: Duration = Duration::from_secs(20);

@@ -21,6 +21,8 @@ use holdfast_proto::etcd::v3electionpb::{
 };
 use holdfast_proto::etcd::v3lockpb::{LockRequest, UnlockRequest};
 use holdfast_server::etcd::Rpc;
+use holdfast_testkit::Node;
+use holdfast_testkit::real::{self, Etcd};
 use http::{HeaderMap, Request};
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http2;
@@ -29,8 +31,6 @@ use prost::Message;
 use serde_json::json;
 
 use super::{CHEAP, PASSWORD, add_user, base64, done, enable, log_in};
-use holdfast_testkit::Node;
-use holdfast_testkit::real::{self, Etcd};
 
 /// The users, after nobody and one with a token that nobody gave out.
 const USERS: [&str; 6] = ["idle", "reader", "writer", "owner", "part", "root"];

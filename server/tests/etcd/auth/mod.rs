@@ -11,13 +11,10 @@ use holdfast_client::raw::End;
 use holdfast_client::{Client, Code, Error, Keys, Options};
 use holdfast_proto::etcd::etcdserverpb::AuthenticateRequest;
 use holdfast_proto::etcd::etcdserverpb::auth_client::AuthClient;
-use serde_json::{Value, json};
-
-use holdfast_testkit::eventually;
-use holdfast_testkit::eventually_async;
 use holdfast_testkit::http::{self, Answer};
 use holdfast_testkit::real::{self, Etcd, says};
-use holdfast_testkit::{Node, Signal, etcdctl, free_port};
+use holdfast_testkit::{Node, Signal, etcdctl, eventually, eventually_async, free_port};
+use serde_json::{Value, json};
 
 const PASSWORD: &str = "pass-w0rd-of-all";
 

@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
+use holdfast_testkit::Node;
+use holdfast_testkit::real::{Etcd, peer_url};
 use rustix::fs::statvfs;
 use tempfile::TempDir;
 
 use crate::differential::side::Side;
-use holdfast_testkit::Node;
-use holdfast_testkit::real::{Etcd, peer_url};
 
 /// Free space for four pairs: Holdfast refuses writes long before a disk is full.
 const ROOM: u64 = 8 << 30;

@@ -4,10 +4,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use holdfast_client::{Client, ListOptions, Options};
-
-use crate::disk::template::{ADVICE, FLAGS, Outcome, Template, connect, name_of, named, outcome};
 use holdfast_testkit::Node;
 use holdfast_testkit::fault::Fault;
+
+use crate::disk::template::{ADVICE, FLAGS, Outcome, Template, connect, name_of, named, outcome};
 
 /// Puts until the node is gone; gives what was acknowledged.
 async fn put_until_it_stops(client: &Client, prefix: &str, bytes: usize) -> Vec<(String, i64)> {

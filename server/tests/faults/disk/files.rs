@@ -2,10 +2,11 @@
 
 use std::fs;
 
+use holdfast_testkit::Node;
+
 use crate::disk::template::{
     FLAGS, Outcome, Template, connect, copy_folder, files, name_of, named, outcome, read_all,
 };
-use holdfast_testkit::Node;
 
 /// Files that carry nothing: without them a node starts as if nothing had happened.
 fn is_dispensable(name: &str, blank: &str) -> bool {

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use holdfast_client::Options;
+use holdfast_testkit::Node;
 use serde_json::Value;
 
 use crate::disk::template::{FLAGS, Template, connect, read_all};
-use holdfast_testkit::Node;
 
 /// Starts a node that must refuse to start, and returns its error.
 fn refused(wrapper: &[&str], data: &std::path::Path) -> String {

@@ -3,10 +3,10 @@
 use std::fs;
 use std::path::Path;
 
+use holdfast_testkit::Node;
 use serde_json::Value;
 
 use crate::disk::template::{Outcome, Template, flip, name_of, named, outcome};
-use holdfast_testkit::Node;
 
 /// Waits for the end of a node that must end by itself; gives the reason.
 fn stopped(node: Node) -> String {

@@ -9,10 +9,10 @@ use std::time::Duration;
 use holdfast_client::{Client, Keys};
 use holdfast_proto::etcd::mvccpb::KeyValue;
 use holdfast_proto::etcd::mvccpb::event::EventType;
+use holdfast_testkit::Node;
 use serde_json::Value;
 
 use crate::damage::quiet;
-use holdfast_testkit::Node;
 
 /// The least memory, so that values are read from files, and no scrub in the background.
 pub(crate) const FLAGS: [&str; 4] = ["--memory-budget", "64MiB", "--scrub-rate", "0"];

@@ -14,10 +14,10 @@ use holdfast_machinery::json::{Value, json};
 use holdfast_machinery::meta::status::Status;
 use holdfast_machinery::scheme::schema::Schemas;
 use holdfast_machinery::serializer::decode::{Media, decode};
+use holdfast_net::listener::Peer;
 
 use self::file::Rotating;
 use super::{AuditSettings, read};
-use crate::listen::Peer;
 use crate::logging::Queue;
 use crate::resource::meta;
 use crate::resource::objects::glance::Fields;

@@ -8,12 +8,12 @@ use holdfast_machinery::auth::{CREDENTIAL, User};
 use holdfast_machinery::json::Value;
 use holdfast_machinery::meta::status::Status;
 use holdfast_machinery::printers::seconds;
+use holdfast_net::jwt::{PrivateKey, PublicKey, Token};
 use parking_lot::Mutex;
 
 use super::bootstrap::entry;
 use super::{Digest, Known, LEEWAY, Proof, Settings, audiences, digest_of, in_time, read};
 use crate::api_marker::SIGNING_KEY;
-use crate::jwt::{PrivateKey, PublicKey, Token};
 use crate::resource::access::related::rest_on;
 use crate::resource::{Api, error, meta};
 
@@ -110,7 +110,11 @@ impl Api {
         Ok(fresh)
     }
 
-    pub(super) async fn of_account(&self, token: Token, digest: Digest) -> Result<Known, String> {
+    pub(super) async fn of_account(
+        &self,
+        token: Token<Value>,
+        digest: Digest,
+    ) -> Result<Known, String> {
         let keys = || {
             let keys = self.account_keys().map_err(|error| error.message)?;
             keys.private

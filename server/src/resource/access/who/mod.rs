@@ -16,8 +16,12 @@ use std::time::Duration;
 
 use holdfast_machinery::auth::claims::{Configuration, Mapper};
 use holdfast_machinery::auth::escalation::quoted;
-use holdfast_machinery::auth::{ANONYMOUS, MASTERS, User};
+use holdfast_machinery::auth::{ANONYMOUS, CREDENTIAL, MASTERS, User};
 use holdfast_machinery::json::{Value, json};
+use holdfast_net::jwt::{PublicKey, Token};
+use holdfast_net::listener::Peer;
+use holdfast_net::offload::Offload;
+use holdfast_net::tls::Holder;
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
 use parking_lot::RwLock;
@@ -27,9 +31,6 @@ use serde::Deserialize as _;
 use self::accounts::Accounts;
 use self::oidc::Issuer;
 use super::{Pass, Proof, Settings, read, webhook};
-use crate::etcd::offload::Offload;
-use crate::jwt::{PublicKey, Token};
-use crate::listen::Peer;
 use crate::resource::Api;
 use crate::resource::webhook::Webhook;
 
@@ -127,7 +128,7 @@ impl Ways {
     }
 
     /// Returns the claims of a token if one of the keys has signed it.
-    async fn signed(&self, token: Token, keys: Arc<[PublicKey]>) -> Option<Value> {
+    async fn signed(&self, token: Token<Value>, keys: Arc<[PublicKey]>) -> Option<Value> {
         let checked = self.checker.run(Some(PATIENCE), move |_| {
             token.is_signed_by(&keys).then_some(token.claims)
         });
@@ -159,10 +160,7 @@ impl Api {
         let settings = &self.access.settings;
         let mut faults = Vec::new();
         if let Some(shown) = &peer.shown {
-            match peer
-                .holder()
-                .filter(|(_, expires)| self.registry.now() < *expires)
-            {
+            match certificate_user(peer).filter(|(_, expires)| self.registry.now() < *expires) {
                 Some((holder, expires)) => {
                     let mut proof = Proof::default();
                     proof.end_at(*expires);
@@ -232,7 +230,7 @@ impl Api {
         wanted: &[String],
     ) -> Result<Arc<Known>, String> {
         let ways = &self.access.ways;
-        let token = Token::read(text);
+        let token = Token::<Value>::read(text);
         let issuer = token
             .as_ref()
             .and_then(|token| token.claims["iss"].as_str())
@@ -341,4 +339,37 @@ fn in_time(claims: &Value, now: i64) -> Result<Proof, &'static str> {
     let mut proof = Proof::default();
     proof.end_at(ends);
     Ok(proof)
+}
+
+/// Whom the client's certificate names, as Kubernetes reads it, and when it expires. It need not be trusted.
+fn certificate_user(peer: &Peer) -> Option<&(Arc<User>, i64)> {
+    let read = || {
+        let certificate = &peer.shown.as_ref()?.certificate;
+        let Holder {
+            name,
+            organizations: groups,
+            uid,
+            expires,
+        } = Holder::of(certificate)?;
+        let hash = digest::digest(&digest::SHA256, certificate);
+        let hash: String = hash
+            .as_ref()
+            .iter()
+            .map(|byte| format!("{byte:02x}"))
+            .collect();
+        let extra = [(CREDENTIAL.to_owned(), vec![format!("X509SHA256={hash}")])].into();
+        Some((
+            Arc::new(
+                User {
+                    name,
+                    uid,
+                    groups,
+                    extra,
+                }
+                .grouped(),
+            ),
+            expires,
+        ))
+    };
+    peer.state(read).as_ref()
 }

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_machinery::auth::claims::Mapper;
+use holdfast_machinery::json::Value;
+use holdfast_net::jwt::{PublicKey, Token};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::{Known, PATIENCE, audiences, in_time};
-use crate::jwt::{PublicKey, Token};
 use crate::resource::Api;
 use crate::resource::objects::Registry;
 use crate::resource::webhook::Webhook;
@@ -90,14 +91,17 @@ impl Issuer {
         if document["issuer"] != *issuer.url {
             return Err(format!("it calls itself {}", document["issuer"]));
         }
-        Ok(PublicKey::of_set(
-            &get(document["jwks_uri"].as_str().unwrap_or_default()).await?,
-        ))
+        let jwks = get(document["jwks_uri"].as_str().unwrap_or_default()).await?;
+        Ok(PublicKey::of_set(&serde_json::json!(jwks)))
     }
 }
 
 impl Api {
-    pub(super) async fn of_issuer(&self, issuer: &Issuer, token: Token) -> Result<Known, String> {
+    pub(super) async fn of_issuer(
+        &self,
+        issuer: &Issuer,
+        token: Token<Value>,
+    ) -> Result<Known, String> {
         let ways = &self.access.ways;
         let keys = issuer.keys(&self.registry, FRESH).await;
         let mut claims = ways.signed(token.clone(), keys.clone()).await;

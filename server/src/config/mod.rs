@@ -13,28 +13,25 @@ mod recover;
 mod snapshot;
 mod status;
 mod tls;
-mod url;
 mod value;
 
-use std::{ffi::OsString, path::PathBuf, time::Duration};
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::time::Duration;
 
-use crate::auto_compact::Retention;
-use crate::tls::{Clients, Settings};
-use crate::{logging, resource, sweep, watch};
+use holdfast_net::tls::{Clients, Settings};
+pub use holdfast_net::url::{ListenUrl, check_peer, host_of, unix_path};
 
+pub use self::dev::{DevOptions, DevRestartOptions};
+use self::flags::Standing;
+pub use self::help::{ETCD_CLUSTER_VERSION, ETCD_VERSION, HOLDFAST_VERSION};
+use self::parse::{Asked, Values};
+pub use self::recover::RecoverOptions;
+pub use self::snapshot::{RestoreOptions, SnapshotCommand, StatusFormat};
+pub use self::status::StatusOptions;
 pub(crate) use self::value::duration;
-pub use self::{
-    dev::{DevOptions, DevRestartOptions},
-    help::{ETCD_CLUSTER_VERSION, ETCD_VERSION, HOLDFAST_VERSION},
-    recover::RecoverOptions,
-    snapshot::{RestoreOptions, SnapshotCommand, StatusFormat},
-    status::StatusOptions,
-    url::{ListenUrl, check_peer, host_of, unix_path},
-};
-use self::{
-    flags::Standing,
-    parse::{Asked, Values},
-};
+use crate::auto_compact::Retention;
+use crate::{logging, resource, sweep, watch};
 
 /// Variables of the process, as `std::env::vars_os` gives them.
 pub type Environment = Vec<(OsString, OsString)>;
@@ -711,8 +708,10 @@ impl Config {
             )));
         };
         let advertised = &self.initial_advertise_peer_urls;
-        let within =
-            |a: &[String], b: &[String]| a.iter().all(|a| b.iter().any(|b| url::is_same(a, b)));
+        let within = |a: &[String], b: &[String]| {
+            a.iter()
+                .all(|a| b.iter().any(|b| holdfast_net::url::is_same(a, b)))
+        };
         if !within(named, advertised) || !within(advertised, named) {
             return Err(ConfigError::Invalid(format!(
                 "--initial-cluster has {}={} but --initial-advertise-peer-urls has {}; make them equal",
@@ -808,7 +807,7 @@ fn urls(
 fn advertised_urls(values: &Values, flag: &str) -> Result<Vec<String>, ConfigError> {
     let mut urls = values.list(flag);
     let check = match flag {
-        "advertise-client-urls" => url::check_client,
+        "advertise-client-urls" => holdfast_net::url::check_client,
         _ => check_peer,
     };
     for text in &urls {

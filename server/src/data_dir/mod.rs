@@ -19,19 +19,14 @@ mod recovering;
 mod restoring;
 mod starts;
 
-use std::{
-    fs::{self, DirBuilder, File, OpenOptions},
-    io::{self, Read as _, Write as _},
-    os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _},
-    path::{Path, PathBuf},
-    sync::Arc,
-    thread,
-    time::Duration,
-};
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, Read as _, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
 
-use crate::disk_space;
-use crate::peer::greeting::Starts;
-use crate::peer::memory::{self, REPLACE};
 use holdfast_state::engine::place::{self, Place};
 
 use self::identity::{
@@ -39,6 +34,9 @@ use self::identity::{
 };
 pub use self::recovering::Recovering;
 pub use self::restoring::Restoring;
+use crate::disk_space;
+use crate::peer::greeting::Starts;
+use crate::peer::memory::{self, REPLACE};
 
 /// Marks a folder whose restore is under way; holds the path of its log.
 const RESTORING: &str = "restoring";

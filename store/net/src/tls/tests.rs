@@ -3,13 +3,13 @@
 use std::fs;
 use std::path::Path;
 
+use holdfast_testkit::certificates::Authority;
 use rustls::pki_types::CertificateDer;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::channel::{Connector as _, Dialer};
-use holdfast_testkit::certificates::Authority;
+use crate::dialer::{Connector as _, Dialer};
 
 fn identity(folder: &Path, name: &str) -> Identity {
     Identity {

@@ -5,10 +5,9 @@
 //! tasks that have events. The shard's own delivery task then wakes the others, which is cheap on the same thread.
 
 use std::cell::RefCell;
-use std::io;
 use std::sync::Arc;
 use std::task::{Poll, Waker};
-use std::thread;
+use std::{io, thread};
 
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
@@ -33,7 +32,7 @@ impl Shards {
     }
 
     /// The same for work of another kind, after which the threads are named.
-    pub(crate) fn start_as(kind: &str, count: usize) -> io::Result<Self> {
+    pub fn start_as(kind: &str, count: usize) -> io::Result<Self> {
         let mut shards = Self {
             handles: Vec::new(),
             stops: Vec::new(),
@@ -83,7 +82,7 @@ impl Shards {
 
 /// What other threads have for the tasks of one shard.
 #[derive(Default)]
-pub(crate) struct Mailbox {
+pub struct Mailbox {
     arrived: Mutex<Arrived>,
     waker: AtomicWaker,
 }
@@ -97,12 +96,12 @@ struct Arrived {
 
 impl Mailbox {
     /// That of the calling thread, if it is a shard.
-    pub(crate) fn here() -> Option<Arc<Self>> {
+    pub fn here() -> Option<Arc<Self>> {
         CURRENT.with(|current| current.borrow().clone())
     }
 
     /// Wakes tasks of the shard, and leaves the list empty for reuse.
-    pub(crate) fn wake(&self, tasks: &mut Vec<Waker>) {
+    pub fn wake(&self, tasks: &mut Vec<Waker>) {
         if !tasks.is_empty() {
             self.arrived.lock().tasks.append(tasks);
             self.waker.wake();

@@ -8,22 +8,20 @@ mod passwords;
 mod sessions;
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use holdfast_net::listener::Peer;
+use holdfast_net::tls::Holder;
 use holdfast_state::Auth;
 use holdfast_state::auth::{Caller as Known, Denial};
 use http::HeaderValue;
 use parking_lot::Mutex;
 
-pub use self::sessions::Session;
-pub(crate) use self::{
-    passwords::Passwords,
-    sessions::{Sessions, new_token},
-};
-
 use self::jwt::{Claims, Signer};
-use crate::listen::Peer;
+pub(crate) use self::passwords::Passwords;
+pub use self::sessions::Session;
+pub(crate) use self::sessions::{Sessions, new_token};
 use crate::node::Node;
 
 /// In whose name something is done.
@@ -170,7 +168,7 @@ impl Login {
             let name = peer.user.clone();
             return Some(name.map_or(Caller::Nobody, Caller::Certificate));
         };
-        if let Some(session) = peer.last_login.of(token) {
+        if let Some(session) = ConnectionAuth::of(peer).last_login.of(token) {
             return Some(Caller::Session(session));
         }
         let bytes = token.as_bytes();
@@ -187,7 +185,7 @@ impl Login {
         let Some(session) = session else {
             return Some(Caller::Stranger);
         };
-        peer.last_login.set(token, &session);
+        ConnectionAuth::of(peer).last_login.set(token, &session);
         Some(Caller::Session(session))
     }
 }
@@ -200,6 +198,25 @@ pub(crate) fn wall(node: &Node) -> Duration {
 /// The token that a connection used last, so that it need not be looked up or verified for each request.
 #[derive(Clone, Debug, Default)]
 pub struct LastLogin(Arc<Mutex<Option<LoggedIn>>>);
+
+/// The credentials that are cached for one connection.
+#[derive(Default)]
+pub struct ConnectionAuth {
+    last_login: LastLogin,
+    subject: OnceLock<Option<Holder>>,
+}
+
+impl ConnectionAuth {
+    fn of(peer: &Peer) -> &Self {
+        peer.state(Self::default)
+    }
+
+    /// The subject of the client certificate, which need not be trusted.
+    pub fn subject(peer: &Peer) -> Option<&Holder> {
+        let parse = || Holder::of(&peer.shown.as_ref()?.certificate);
+        Self::of(peer).subject.get_or_init(parse).as_ref()
+    }
+}
 
 /// A token, and whose it is.
 type LoggedIn = (HeaderValue, Arc<Session>);

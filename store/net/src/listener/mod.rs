@@ -12,11 +12,12 @@
 //! - open requests of a shard: a connection that has more of them than are left gets no more;
 //! - bytes waiting to be sent on a stream: the stream's body is not asked for more.
 
-mod arriving;
-mod gather;
-mod places;
+mod coalesce;
+mod limiter;
+mod request_body;
 mod socket;
 
+use std::any::Any;
 use std::convert::Infallible;
 use std::future::Future;
 use std::io;
@@ -26,28 +27,26 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use coalesce::Gathering;
 use futures_util::future::BoxFuture;
-use holdfast_machinery::auth::{CREDENTIAL, User};
 use http::{Request, Response, StatusCode};
 use hyper::rt::Executor;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use limiter::{Answer, Busy, Place, Places, Usage};
 use parking_lot::Mutex;
+use request_body::Budget;
+pub use request_body::{Arriving, Broken};
+pub use socket::{Bound, Socket, Speech};
+use socket::{Listening, Moving, Raw};
 use tokio::io::AsyncBufReadExt as _;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 
-use self::arriving::Budget;
-pub use self::arriving::{Arriving, Broken};
-use self::gather::Gathering;
-use self::places::{Answer, Busy, Place, Places, Usage};
-pub use self::socket::{Bound, Socket, Speech};
-use self::socket::{Listening, Moving, Raw};
-use crate::etcd::Body;
-use crate::login::LastLogin;
-use crate::tls::{Holder, Shown, Tls};
+use crate::body::Body;
+use crate::tls::{Shown, Tls};
 
 /// What every HTTP/2 connection begins with.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -128,13 +127,11 @@ pub struct Peer {
     pub is_secure: bool,
     /// The client's certificate, if it was asked for one.
     pub shown: Option<Shown>,
-    /// See [`Peer::holder`]. It is read once for each connection.
-    pub holder: OnceLock<Option<(Arc<User>, i64)>>,
     /// The user whom the certificate names, if the port takes users from certificates (`--client-cert-auth`). Calls of
     /// the JSON gateway have none, as in etcd.
     pub user: Option<Arc<str>>,
-    /// Who it was when it last showed a token.
-    pub last_login: LastLogin,
+    /// See [`Peer::state`].
+    pub state: Arc<OnceLock<Box<dyn Any + Send + Sync>>>,
 }
 
 impl Peer {
@@ -144,37 +141,16 @@ impl Peer {
         shown.map(|shown| &shown.certificate)
     }
 
-    /// Whom the client's certificate names, as Kubernetes reads it, and when it expires. It need not be trusted.
-    pub fn holder(&self) -> Option<&(Arc<User>, i64)> {
-        let read = || {
-            let certificate = &self.shown.as_ref()?.certificate;
-            let Holder {
-                name,
-                organizations: groups,
-                uid,
-                expires,
-            } = Holder::of(certificate)?;
-            let hash = ring::digest::digest(&ring::digest::SHA256, certificate);
-            let hash: String = hash
-                .as_ref()
-                .iter()
-                .map(|byte| format!("{byte:02x}"))
-                .collect();
-            let extra = [(CREDENTIAL.to_owned(), vec![format!("X509SHA256={hash}")])].into();
-            Some((
-                Arc::new(
-                    User {
-                        name,
-                        uid,
-                        groups,
-                        extra,
-                    }
-                    .grouped(),
-                ),
-                expires,
-            ))
-        };
-        self.holder.get_or_init(read).as_ref()
+    /// Per-connection state of the service, such as cached credentials. `init` runs on first use.
+    ///
+    /// # Panics
+    ///
+    /// If it is called with two different types for one connection.
+    pub fn state<T: Any + Send + Sync>(&self, init: impl FnOnce() -> T) -> &T {
+        let state = self.state.get_or_init(|| Box::new(init()));
+        state
+            .downcast_ref()
+            .expect("a connection belongs to one service")
     }
 }
 
@@ -227,9 +203,8 @@ async fn welcome(
                     address,
                     is_secure: true,
                     shown: secured.shown,
-                    holder: OnceLock::new(),
                     user: secured.user,
-                    last_login: LastLogin::default(),
+                    state: Arc::default(),
                 },
             });
         }
@@ -251,9 +226,8 @@ async fn welcome(
             address,
             is_secure: false,
             shown: None,
-            holder: OnceLock::new(),
             user: None,
-            last_login: LastLogin::default(),
+            state: Arc::default(),
         },
     })
 }
@@ -408,7 +382,7 @@ async fn accept(
                 let shard = &shards[shard];
                 turn = turn.wrapping_add(1);
                 if let Err(error) = hand_over(&shared, place, (stream, address, speech), shard) {
-                    crate::logging::debug!(%error, %address, "a connection ended before it was served");
+                    tracing::debug!(%error, %address, "a connection ended before it was served");
                 }
             }
             Err(error) => {
@@ -442,7 +416,7 @@ fn hand_over(
             Err(error) => Err(error.into()),
         };
         if let Err(error) = served {
-            crate::logging::debug!(%error, %address, "a connection ended with an error");
+            tracing::debug!(%error, %address, "a connection ended with an error");
         }
     });
     Ok(())

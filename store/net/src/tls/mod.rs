@@ -12,8 +12,8 @@
 //! - `load`: reads the files. `made`: certificates that a node makes for itself.
 
 mod load;
-mod made;
 mod protocol;
+mod self_signed;
 mod verify;
 
 use std::future::Future;
@@ -25,21 +25,18 @@ use std::thread::available_parallelism;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use load::Loaded;
+pub use load::public_parts;
+pub use protocol::Protocol;
 use rustls::pki_types::ServerName;
+pub use self_signed::{Making, write};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
+pub use verify::{Allowed, Holder, is_for};
 
 use crate::shard::Shards;
-
-use self::load::Loaded;
-
-pub(crate) use self::load::public_parts;
-pub use self::made::Making;
-pub(crate) use self::made::write;
-pub use self::protocol::Protocol;
-pub use self::verify::{Allowed, Holder, is_for};
 
 /// A certificate and its key: the names of PEM files.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -11,8 +11,8 @@ use std::sync::atomic::Ordering;
 use std::task::Waker;
 use std::time::Duration;
 
-use holdfast_state::mutant;
-use holdfast_state::{ChangeSet, StoreError};
+use holdfast_net::shard::Mailbox;
+use holdfast_state::{ChangeSet, StoreError, mutant};
 use slab::Slab;
 
 use super::catch_up::Job;
@@ -23,7 +23,6 @@ use super::outbox::{End, Events, Item, Notice, NoticeKind};
 use super::ring::Ring;
 use super::watcher::{State, StreamState, Watcher};
 use crate::exec::Queue;
-use crate::shard::Mailbox;
 
 /// All streams and watchers.
 ///

@@ -2,12 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
-use std::fs;
-use std::io;
-use std::iter;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fs, io, iter};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -67,7 +65,7 @@ fn certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
 }
 
 /// The certificates of some files as PEM, each once, and without any key that lies beside them.
-pub(crate) fn public_parts<'a>(paths: impl IntoIterator<Item = &'a PathBuf>) -> io::Result<String> {
+pub fn public_parts<'a>(paths: impl IntoIterator<Item = &'a PathBuf>) -> io::Result<String> {
     let mut all = String::new();
     for path in paths {
         for one in certificates(path)? {

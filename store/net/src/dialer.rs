@@ -20,9 +20,9 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio_util::either::Either;
 use tonic::body::Body;
 
-use crate::config::{host_of, unix_path};
-use crate::node::BoxFuture;
+use crate::BoxFuture;
 use crate::tls::Tls;
+use crate::url::{host_of, unix_path};
 
 /// Several requests with entries fit, so that the leader need not wait for the follower after each one.
 const WINDOW: u32 = 16 << 20;
@@ -170,15 +170,15 @@ impl<S: Io> AsyncWrite for Explained<S> {
 ///
 /// With TLS 1.3, a client hears only here that the server refuses its certificate. So a caller must poll this before
 /// its call: the call's own error says less.
-pub(crate) type Connection = Pin<Box<dyn Future<Output = io::Error> + Send>>;
+pub type Connection = Pin<Box<dyn Future<Output = io::Error> + Send>>;
 
 /// Why a connection has ended.
-pub(crate) fn reason(ended: hyper::Result<()>) -> io::Error {
+pub fn reason(ended: hyper::Result<()>) -> io::Error {
     ended.map_or_else(io::Error::other, |()| io::ErrorKind::ConnectionReset.into())
 }
 
 /// Connects to `url`. The connection ends if the other side gives no sign of life for as long as `patience`.
-pub(crate) async fn open(
+pub async fn open(
     connector: &dyn Connector,
     url: &str,
     patience: Duration,
@@ -226,7 +226,7 @@ fn base(url: &str) -> io::Result<(Scheme, Authority)> {
 }
 
 /// A body that adds the bytes of its data to `counter` as they pass.
-pub(crate) fn counted<B: http_body::Body<Data = Bytes>>(
+pub fn counted<B: http_body::Body<Data = Bytes>>(
     body: B,
     counter: IntCounter,
 ) -> impl http_body::Body<Data = Bytes, Error = B::Error> {
@@ -239,7 +239,7 @@ pub(crate) fn counted<B: http_body::Body<Data = Bytes>>(
 
 /// One connection, shared by clones.
 #[derive(Clone)]
-pub(crate) struct Channel {
+pub struct Channel {
     sender: http2::SendRequest<Body>,
     base: (Scheme, Authority),
     /// Counts the bytes of all requests, if set.
@@ -248,7 +248,7 @@ pub(crate) struct Channel {
 
 impl Channel {
     /// The same channel, which also adds the bytes of its requests to `sent`.
-    pub(crate) fn counting(mut self, sent: IntCounter) -> Self {
+    pub fn counting(mut self, sent: IntCounter) -> Self {
         self.sent = Some(sent);
         self
     }

@@ -1,12 +1,10 @@
 //! The sockets that connections come to: TCP or unix sockets, whose connections may speak TLS, or do without, or both.
 
-use std::fmt;
-use std::fs;
-use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::unix::fs::FileTypeExt as _;
 use std::os::unix::net::{UnixListener as StdUnixListener, UnixStream as StdUnixStream};
 use std::path::{Path, PathBuf};
+use std::{fmt, fs, io};
 
 use rustix::net::RecvFlags;
 use tokio::io::Interest;

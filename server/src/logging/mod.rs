@@ -1,8 +1,7 @@
 //! The log: one line per event in the shape of etcd's, so that tools for etcd's log can read this one.
 //!
 //! Events are filtered when their call site is first met, so a line below the level costs a load and a compare.
-//! Libraries are quieter than the node: their info lines become debug lines, and their debug lines are not even compiled
-//! (the feature `quiet-libraries`). That is why the node has a `debug!` of its own.
+//! Libraries are quieter than the node: their info lines become debug lines, and their debug lines are dropped.
 //!
 //! Whoever logs never waits for an output (`queue.rs`). So before the process ends, [`flush`] must be called.
 
@@ -27,12 +26,6 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::registry::LookupSpan;
 
 pub(crate) use self::queue::Queue;
-
-/// Logs a debug line. It passes for the info line of a library, which has that level.
-macro_rules! debug {
-    ($($line:tt)+) => { tracing::info!(target: "detail", $($line)+) };
-}
-pub(crate) use debug;
 
 /// How many bytes of lines may wait for an output.
 const QUEUE_BYTES: usize = 1 << 20;
@@ -576,7 +569,7 @@ mod tests {
     fn libraries_are_one_level_quieter() {
         let speak = || {
             tracing::debug!(target: "openraft::core", "chatter");
-            debug!("a detail of the node");
+            tracing::debug!("a detail of the node");
             tracing::info!(target: "openraft::core", "notice");
             tracing::warn!(target: "openraft::core", "problem");
         };

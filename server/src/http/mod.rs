@@ -7,22 +7,21 @@ mod health;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use holdfast_proto::etcd::etcdserverpb::{AlarmType, RangeRequest};
-use http_body_util::Full;
-
 use ::http::header::{ALLOW, CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use ::http::{Method, Request, Response, StatusCode};
-
-use crate::config::{ETCD_CLUSTER_VERSION, ETCD_VERSION, HOLDFAST_VERSION};
-use crate::etcd::{Body, Service, Status};
-use crate::listen::{Arriving, Peer, Serve};
-use crate::metrics::{self, Metrics};
-use crate::node::{Call, CallError, Node};
+use bytes::Bytes;
+use holdfast_net::body::Body;
+use holdfast_net::listener::{Arriving, Peer, Serve};
+use holdfast_proto::etcd::etcdserverpb::{AlarmType, RangeRequest};
+use http_body_util::Full;
 
 pub use self::access::Access;
 use self::gateway::Gateway;
 use self::health::{Check, Findings};
+use crate::config::{ETCD_CLUSTER_VERSION, ETCD_VERSION, HOLDFAST_VERSION};
+use crate::etcd::{Service, Status};
+use crate::metrics::{self, Metrics};
+use crate::node::{Call, CallError, Node};
 
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 const JSON: HeaderValue = HeaderValue::from_static("application/json");

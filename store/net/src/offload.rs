@@ -10,19 +10,29 @@ use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use super::error::{self, Status};
+/// Why offloaded work returned no result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum OffloadError {
+    /// No thread became free in time.
+    #[error("timed out waiting for a worker thread")]
+    Timeout,
+    /// The runtime is shutting down, or the work panicked.
+    #[error("the worker thread stopped")]
+    Stopped,
+}
 
 /// Runs a limited number of long reads at once. The others wait, first come, first served.
-pub(crate) struct Offload {
+pub struct Offload {
     places: Arc<Semaphore>,
 }
 
 /// Tells the reading thread whether anybody still waits for what it reads.
 #[derive(Clone)]
-pub(crate) struct Wanted(Arc<AtomicBool>);
+pub struct Wanted(Arc<AtomicBool>);
 
 impl Wanted {
-    pub(crate) fn holds(&self) -> bool {
+    /// Whether the caller still waits for the result.
+    pub fn holds(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
 }
@@ -38,7 +48,7 @@ impl Drop for Caller {
 
 impl Offload {
     /// Runs at most `places` reads at once.
-    pub(crate) fn new(places: usize) -> Self {
+    pub fn new(places: usize) -> Self {
         Self {
             places: Arc::new(Semaphore::new(places)),
         }
@@ -46,18 +56,20 @@ impl Offload {
 
     /// Runs `read` on another thread once there is a place. It waits for that no longer than `patience`; with none, for
     /// as long as its caller does.
-    pub(crate) async fn run<T: Send + 'static>(
+    pub async fn run<T: Send + 'static>(
         &self,
         patience: Option<Duration>,
         read: impl FnOnce(&Wanted) -> T + Send + 'static,
-    ) -> Result<T, Status> {
+    ) -> Result<T, OffloadError> {
         let place = self.places.clone().acquire_owned();
         let place = match patience {
-            Some(patience) => timeout(patience, place).await.map_err(|_| error::TIMEOUT)?,
+            Some(patience) => timeout(patience, place)
+                .await
+                .map_err(|_| OffloadError::Timeout)?,
             None => place.await,
         };
         // The semaphore is never closed.
-        let place = place.map_err(|_| error::STOPPED)?;
+        let place = place.map_err(|_| OffloadError::Stopped)?;
         let caller = Caller(Wanted(Arc::new(AtomicBool::new(true))));
         let wanted = caller.0.clone();
         let done = spawn_blocking(move || {
@@ -67,7 +79,7 @@ impl Offload {
             read
         });
         // On an error, the runtime ends, or the read panicked, and the log says so.
-        done.await.map_err(|_| error::STOPPED)
+        done.await.map_err(|_| OffloadError::Stopped)
     }
 }
 
@@ -101,7 +113,7 @@ mod tests {
             .unwrap()
             .unwrap();
         let impatient = offload.run(Some(Duration::from_millis(20)), |_| ());
-        assert_eq!(impatient.await, Err(error::TIMEOUT));
+        assert_eq!(impatient.await, Err(OffloadError::Timeout));
         let second = offload.run(None, |wanted| wanted.holds());
         let mut second = std::pin::pin!(second);
         let early = timeout(Duration::from_millis(20), second.as_mut()).await;

@@ -21,6 +21,12 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
+use holdfast_net::dialer::Dialer;
+use holdfast_net::listener;
+use holdfast_net::listener::{Bound, Listeners, Serve, Socket};
+use holdfast_net::shard::Shards;
+use holdfast_net::tls::Tls;
+use holdfast_net::url::ListenUrl;
 use holdfast_proto::etcd::etcdserverpb::Member;
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::wal::{Log, LogError, LogOptions};
@@ -32,24 +38,20 @@ pub(crate) use self::peers::{Founding, bootstrap};
 pub use self::process::run;
 use crate::admission::Admission;
 use crate::api_marker::{self, Enforcement};
-use crate::channel::Dialer;
-use crate::config::{Config, ConfigError, ListenUrl};
+use crate::config::{Config, ConfigError};
 use crate::data_dir::{DataDirError, Identity};
 use crate::databases::Databases;
 use crate::disk_space::{self, DiskSpace};
 use crate::exec::{Clock, Exec, SystemClock, Threads};
 use crate::http::{Access, Endpoints, HttpOnly, Monitoring, Web};
 use crate::limits::{self, OpenFiles};
-use crate::listen::{self, Bound, Listeners, Serve, Socket};
 use crate::login::{Login, Tokens};
 use crate::metrics::{self, AnyOpen, Closed, Metrics, TimedEngine};
 use crate::node::Node;
 use crate::quota::Quota;
 use crate::resource::{self, Api, Door};
 use crate::scrub::{self, Scrub};
-use crate::shard::Shards;
 use crate::sync_pace::SyncPace;
-use crate::tls::Tls;
 use crate::{etcd, raft, watch};
 
 /// How long connections may take to finish when the node stops.
@@ -683,7 +685,7 @@ fn service_options(config: &Config, member_id: u64, borrows_tls: bool) -> etcd::
 /// What all listeners for clients share.
 struct Serving<'a> {
     shards: &'a Shards,
-    options: listen::Options,
+    options: listener::Options,
 }
 
 impl Serving<'_> {
@@ -698,9 +700,9 @@ impl Serving<'_> {
     }
 }
 
-fn listen_options(config: &Config, files: OpenFiles) -> listen::Options {
-    let defaults = listen::Options::default();
-    listen::Options {
+fn listen_options(config: &Config, files: OpenFiles) -> listener::Options {
+    let defaults = listener::Options::default();
+    listener::Options {
         max_connections: defaults.max_connections.min(files.connections),
         max_concurrent_streams: config.max_concurrent_streams,
         keepalive_interval: config.keepalive_interval,

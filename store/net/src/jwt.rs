@@ -2,28 +2,36 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use holdfast_machinery::json::{Value, json};
+use ring::error::KeyRejected;
 use ring::rand::SystemRandom;
 use ring::signature::{
     self, EcdsaKeyPair, EcdsaSigningAlgorithm, Ed25519KeyPair, KeyPair as _, RsaEncoding,
     RsaKeyPair, UnparsedPublicKey, VerificationAlgorithm,
 };
-use ring::{digest, error::KeyRejected, hmac};
+use ring::{digest, hmac};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 use x509_parser::pem::Pem;
 use x509_parser::prelude::{FromDer as _, SubjectPublicKeyInfo, X509Certificate};
 use x509_parser::public_key::RSAPublicKey;
 
 /// How tokens are signed, and how that is checked.
 #[derive(Clone, Copy)]
-pub(crate) enum Method {
+pub enum Method {
+    /// `HS256`, `HS384` or `HS512`.
     Hmac(hmac::Algorithm),
+    /// `RS*` or `PS*`: the padding for signing, and the matching verification.
     Rsa(&'static dyn RsaEncoding, &'static dyn VerificationAlgorithm),
+    /// `ES256` or `ES384`.
     Ecdsa(Curve),
+    /// `EdDSA`.
     Ed25519,
 }
 
+/// An elliptic curve for ECDSA.
 #[derive(Clone, Copy)]
-pub(crate) struct Curve {
+pub struct Curve {
     signing: &'static EcdsaSigningAlgorithm,
     checking: &'static dyn VerificationAlgorithm,
     /// The `AlgorithmIdentifier` of the curve, in DER.
@@ -38,7 +46,8 @@ const ED25519: &[u8] = b"\x30\x05\x06\x03\x2b\x65\x70";
 const P384: &[u8] = b"\x30\x10\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x05\x2b\x81\x04\x00\x22";
 
 impl Method {
-    pub(crate) fn named(name: &str) -> Option<Self> {
+    /// The algorithm with this `alg` name, if it is supported.
+    pub fn named(name: &str) -> Option<Self> {
         Some(match name {
             "HS256" => Self::Hmac(hmac::HMAC_SHA256),
             "HS384" => Self::Hmac(hmac::HMAC_SHA384),
@@ -85,39 +94,43 @@ impl Method {
 
 /// A token, taken apart. Nothing in it is true until its signature is checked.
 #[derive(Clone)]
-pub(crate) struct Token {
+pub struct Token<C = Value> {
     header: Value,
-    pub(crate) claims: Value,
+    /// The payload, a JSON object.
+    pub claims: C,
     /// The part that is signed.
-    pub(crate) message: String,
-    pub(crate) signature: Vec<u8>,
+    pub message: String,
+    /// The decoded signature.
+    pub signature: Vec<u8>,
 }
 
-impl Token {
+impl<C: DeserializeOwned> Token<C> {
     /// None if the text is not such a token.
-    pub(crate) fn read(text: &str) -> Option<Self> {
+    pub fn read(text: &str) -> Option<Self> {
         let (message, signature) = text.rsplit_once('.')?;
         let (header, claims) = message.split_once('.')?;
         let read = |part: &str| {
-            let read = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part).ok()?).ok();
-            read.filter(Value::is_object)
+            let json = URL_SAFE_NO_PAD.decode(part).ok()?;
+            json.trim_ascii_start().starts_with(b"{").then_some(json)
         };
         Some(Self {
             // `crit` names extensions that a reader must know, and none is known here.
-            header: read(header).filter(|header| header["crit"].is_null())?,
-            claims: read(claims)?,
+            header: serde_json::from_slice(&read(header)?)
+                .ok()
+                .filter(|header: &Value| header["crit"].is_null())?,
+            claims: serde_json::from_slice(&read(claims)?).ok()?,
             message: message.to_owned(),
             signature: URL_SAFE_NO_PAD.decode(signature).ok()?,
         })
     }
 
     /// How it says that it is signed, such as `ES256`.
-    pub(crate) fn method(&self) -> &str {
+    pub fn method(&self) -> &str {
         self.header["alg"].as_str().unwrap_or_default()
     }
 
     /// Whether one of the keys has signed it. If it names one of them, the others are not tried.
-    pub(crate) fn is_signed_by(&self, keys: &[PublicKey]) -> bool {
+    pub fn is_signed_by(&self, keys: &[PublicKey]) -> bool {
         let is_named = |key: &PublicKey| self.header["kid"] == *key.id;
         let names_one = keys.iter().any(is_named);
         keys.iter()
@@ -126,12 +139,13 @@ impl Token {
 }
 
 /// Makes a token.
-pub(crate) fn write(
+pub fn write(
     header: &Value,
-    claims: &Value,
+    claims: &impl Serialize,
     sign: impl FnOnce(&[u8]) -> Option<Vec<u8>>,
 ) -> Option<String> {
-    let [header, claims] = [header, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string()));
+    let parts = [header.to_string(), serde_json::to_string(claims).ok()?];
+    let [header, claims] = parts.map(|part| URL_SAFE_NO_PAD.encode(part));
     let message = format!("{header}.{claims}");
     let signature = URL_SAFE_NO_PAD.encode(sign(message.as_bytes())?);
     Some(format!("{message}.{signature}"))
@@ -139,9 +153,9 @@ pub(crate) fn write(
 
 /// A key that checks signatures.
 #[derive(Clone, Debug)]
-pub(crate) struct PublicKey {
+pub struct PublicKey {
     /// What tokens call it. Unless its issuer has named it, this is the hash that Kubernetes uses.
-    pub(crate) id: String,
+    pub id: String,
     identifier: &'static [u8],
     bytes: Vec<u8>,
 }
@@ -157,7 +171,7 @@ impl PublicKey {
     }
 
     /// All keys of a file: PEM with public keys, certificates or private keys, or a JSON Web Key Set.
-    pub(crate) fn read_all(file: &[u8]) -> Vec<Self> {
+    pub fn read_all(file: &[u8]) -> Vec<Self> {
         if let Ok(set) = serde_json::from_slice(file) {
             return Self::of_set(&set);
         }
@@ -187,7 +201,7 @@ impl PublicKey {
     }
 
     /// The keys for signatures in a JSON Web Key Set. Keys of other types are left out.
-    pub(crate) fn of_set(set: &Value) -> Vec<Self> {
+    pub fn of_set(set: &Value) -> Vec<Self> {
         let read = |key: &Value| {
             let part = |name: &str| {
                 URL_SAFE_NO_PAD
@@ -225,7 +239,7 @@ impl PublicKey {
     }
 
     /// As an item of such a set.
-    pub(crate) fn in_set(&self) -> Value {
+    pub fn in_set(&self) -> Value {
         let text = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
         let point = |method: &str, curve: &str| {
             let point = self.bytes.get(1..).unwrap_or_default();
@@ -256,11 +270,12 @@ impl PublicKey {
     }
 
     /// Whether it is a key for a method.
-    pub(crate) fn fits(&self, method: Method) -> bool {
+    pub fn fits(&self, method: Method) -> bool {
         self.checking(method).is_some()
     }
 
-    pub(crate) fn has_signed(&self, token: &Token) -> bool {
+    /// Whether the token has a valid signature by this key.
+    pub fn has_signed(&self, token: &Token<impl DeserializeOwned>) -> bool {
         let checking = Method::named(token.method()).and_then(|method| self.checking(method));
         let key = checking.map(|checking| UnparsedPublicKey::new(checking, &self.bytes));
         key.is_some_and(|key| {
@@ -273,20 +288,21 @@ impl PublicKey {
 type Sign = Box<dyn Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync>;
 
 /// A key that signs.
-pub(crate) struct PrivateKey {
+pub struct PrivateKey {
     method: String,
     sign: Sign,
-    pub(crate) public: PublicKey,
+    /// The matching public key.
+    pub public: PublicKey,
 }
 
 impl PrivateKey {
     /// Reads a key from PEM, for the method that Kubernetes uses with such a key.
-    pub(crate) fn read(pem: &[u8]) -> Option<Self> {
+    pub fn read(pem: &[u8]) -> Option<Self> {
         blocks(pem).find_map(|block| Self::of_any(&block))
     }
 
     /// Reads a key from PEM for a method. The error says why it cannot be used.
-    pub(crate) fn read_for(method: &str, pem: &[u8]) -> Result<Self, String> {
+    pub fn read_for(method: &str, pem: &[u8]) -> Result<Self, String> {
         let block = blocks(pem).find(|block| block.label != "EC PARAMETERS");
         Self::of(method, &block.ok_or("the file is not in PEM format")?)
     }
@@ -345,12 +361,13 @@ impl PrivateKey {
         })
     }
 
-    pub(crate) fn signature(&self, message: &[u8]) -> Option<Vec<u8>> {
+    /// Signs a message.
+    pub fn signature(&self, message: &[u8]) -> Option<Vec<u8>> {
         (self.sign)(message)
     }
 
     /// A token that names this key.
-    pub(crate) fn token(&self, claims: &Value) -> Option<String> {
+    pub fn token(&self, claims: &impl Serialize) -> Option<String> {
         write(
             &json!({ "alg": self.method, "kid": self.public.id }),
             claims,
@@ -364,7 +381,7 @@ fn blocks(pem: &[u8]) -> impl Iterator<Item = Pem> {
 }
 
 /// The private keys of a PEM file in PKCS#8 form. A SEC1 key is offered for each curve; only its own will parse.
-pub(crate) fn pkcs8_candidates(pem: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+pub fn pkcs8_candidates(pem: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     blocks(pem).flat_map(|Pem { label, contents }| match &*label {
         "PRIVATE KEY" => vec![contents],
         "RSA PRIVATE KEY" => vec![pkcs8(RSA, &contents)],
@@ -399,12 +416,12 @@ mod tests {
     #[test]
     fn a_key_checks_its_tokens_after_it_was_published_and_no_others() {
         let files = [
-            &include_bytes!("login/ec_test_key.pem")[..],
-            include_bytes!("login/rsa_test_key.pem"),
+            holdfast_testkit::certificates::EC_TEST_KEY.as_bytes(),
+            holdfast_testkit::certificates::RSA_TEST_KEY.as_bytes(),
         ];
         let keys = files.map(|file| PrivateKey::read(file).unwrap());
         for (key, other) in [(&keys[0], &keys[1]), (&keys[1], &keys[0])] {
-            let token = Token::read(&key.token(&json!({ "a": 1 })).unwrap()).unwrap();
+            let token = <Token>::read(&key.token(&json!({ "a": 1 })).unwrap()).unwrap();
             let set = json!({ "keys": [other.public.in_set(), key.public.in_set()] });
             let published = PublicKey::read_all(set.to_string().as_bytes());
             assert!(token.is_signed_by(&published) && !token.is_signed_by(&published[..1]));
@@ -415,14 +432,14 @@ mod tests {
                     Some(hmac::sign(&secret, message).as_ref().to_vec())
                 });
                 assert!(
-                    !Token::read(&forged.unwrap())
+                    !<Token>::read(&forged.unwrap())
                         .unwrap()
                         .is_signed_by(&published)
                 );
             }
         }
         assert_eq!(
-            PublicKey::read_all(include_bytes!("login/rsa_test_public.pem"))[0].id,
+            PublicKey::read_all(holdfast_testkit::certificates::RSA_TEST_PUBLIC.as_bytes())[0].id,
             keys[1].public.id
         );
     }

@@ -23,7 +23,7 @@ pub struct Making {
 }
 
 /// Writes a file that only its owner may read, whole or not at all.
-pub(crate) fn write(path: &Path, text: &str) -> io::Result<()> {
+pub fn write(path: &Path, text: &str) -> io::Result<()> {
     let part = path.with_extension("part");
     let mut options = OpenOptions::new();
     options.write(true).create(true).truncate(true).mode(0o600);

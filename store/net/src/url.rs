@@ -1,10 +1,8 @@
 //! Addresses to listen on and to advertise, by etcd's rules.
 
-use std::{
-    fmt,
-    net::{IpAddr, Ipv4Addr, SocketAddr},
-    path::{Path, PathBuf},
-};
+use std::fmt;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
 
 /// Where a listener binds: an IP address and a port, or a unix socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,7 +97,7 @@ pub fn host_of(text: &str) -> Result<(&str, u16), String> {
 }
 
 /// Checks an address that clients are told: any host, with a port and without a path, or a unix socket.
-pub(super) fn check_client(text: &str) -> Result<(), String> {
+pub fn check_client(text: &str) -> Result<(), String> {
     match unix_path(text) {
         Some(_) => Ok(()),
         None => host_of(text).map(drop),
@@ -107,7 +105,7 @@ pub(super) fn check_client(text: &str) -> Result<(), String> {
 }
 
 /// Whether two advertised addresses name the same place without asking DNS.
-pub(super) fn is_same(a: &str, b: &str) -> bool {
+pub fn is_same(a: &str, b: &str) -> bool {
     let plain = |text: &str| text.to_lowercase().replace("//localhost:", "//127.0.0.1:");
     plain(a) == plain(b)
 }
