@@ -23,6 +23,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use holdfast_etcd::service::watch::Call;
+use holdfast_etcd::service::{Rpc, codec, parse_timeout};
 use holdfast_proto::command::command::Op;
 use holdfast_proto::command::{Batch, Command};
 use holdfast_proto::etcd::etcdserverpb::compare::TargetUnion;
@@ -33,15 +35,14 @@ use holdfast_proto::etcd::etcdserverpb::{
     TxnRequest, WatchCancelRequest, WatchCreateRequest, WatchProgressRequest, WatchRequest,
 };
 use holdfast_server::config::Invocation;
-use holdfast_server::data_dir::{DataDir, DataDirError, Identity};
-use holdfast_server::etcd::watch::Call;
-use holdfast_server::etcd::{Rpc, check, codec, parse_timeout};
-use holdfast_server::exec::{Clock, Work};
-use holdfast_server::login::Caller;
-use holdfast_server::metrics::Metrics;
-use holdfast_server::watch::{self, Hub};
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::{BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Machine, Payload};
+use holdfast_store::auth::Caller;
+use holdfast_store::metrics::Metrics;
+use holdfast_store::runtime::{Clock, Work};
+use holdfast_store::storage::data_dir::{DataDir, DataDirError, Identity};
+use holdfast_store::watch::Hub;
+use holdfast_store::{validation, watch};
 use holdfast_testkit::fuzz::{fuzz, write_corpus};
 use http_body::{Body, Frame};
 use prost::Message;
@@ -95,30 +96,30 @@ fn requests_of_the_kv_service() {
         let mut given = 0;
         // The bytes may be any kind of request, so try each kind.
         if let Ok(request) = RangeRequest::decode(input) {
-            drop(check::range_stream(&request));
-            if check::range(&request).is_ok() {
+            let _ = validation::range_stream(&request);
+            if validation::range(&request).is_ok() {
                 let reader = machine.reader();
                 let answer = reader.range(&reader.view(), &request).unwrap();
                 given += answer.map_or(0, |answer| answer.records.len());
             }
         }
         if let Ok(request) = PutRequest::decode(input)
-            && check::put(&request).is_ok()
+            && validation::put(&request).is_ok()
         {
             given += apply(machine, Op::Put(request));
         }
         if let Ok(request) = DeleteRangeRequest::decode(input)
-            && check::delete_range(&request).is_ok()
+            && validation::delete_range(&request).is_ok()
         {
             given += apply(machine, Op::DeleteRange(request));
         }
         if let Ok(request) = TxnRequest::decode(input)
-            && check::txn(&request, 128).is_ok()
+            && validation::txn(&request, 128).is_ok()
         {
             // A transaction without operations has nothing to wait for.
             let is_empty = request.success.is_empty() && request.failure.is_empty();
-            assert!(!is_empty || check::is_serializable(&request));
-            if check::is_read_only(&request) {
+            assert!(!is_empty || validation::is_serializable(&request));
+            if validation::is_read_only(&request) {
                 let reader = machine.reader();
                 drop(reader.txn(&reader.view(), &request).unwrap());
             }
@@ -187,7 +188,8 @@ impl Clock for NoClock {
 #[test]
 fn streams_of_watch_requests() {
     let machine = machine();
-    let method = Metrics::new(false).grpc(Rpc::Watch).clone();
+    let method = holdfast_etcd::metrics::methods(&Metrics::new().registrar(), false)
+        .swap_remove(Rpc::Watch as usize);
     let identity = || watch::Identity {
         cluster_id: 7,
         member_id: 1,

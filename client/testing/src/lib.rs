@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::CompactionRequest;
+use holdfast_server::Running;
 use holdfast_server::config::{Config, Invocation};
-use holdfast_server::node::{Call, CallError};
-use holdfast_server::{Running, logging};
+use holdfast_store::raft::node::Call;
+use holdfast_store::types::CallError;
 
 /// How long anything here may take. Only a machine that hardly runs needs so long.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -45,7 +46,10 @@ impl Server {
     pub fn start() -> Self {
         let running = aside(|| {
             let running = holdfast_server::start(config()).unwrap_or_else(|error| {
-                panic!("the server did not start: {}", logging::chain(&error))
+                panic!(
+                    "the server did not start: {}",
+                    holdfast_store::types::error_chain(&error)
+                )
             });
             async {
                 let furnished = tokio::time::timeout(PATIENCE, running.furnished()).await;
@@ -128,9 +132,9 @@ fn config() -> Config {
     let Ok(Invocation::Run(mut config)) = Invocation::read(&flags, &Vec::new()) else {
         unreachable!("these flags start a node");
     };
-    config.is_in_memory = true;
+    config.store.is_in_memory = true;
     // There are no other members.
-    config.listen_peer_urls.clear();
+    config.store.listen_peer_urls.clear();
     *config
 }
 

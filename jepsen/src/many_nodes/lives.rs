@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use holdfast_server::node::Node;
-use holdfast_server::peer::Inbound;
-use holdfast_server::peer::greeting::{Greeter, Starts};
-use holdfast_server::peer::memory::Memory;
-use holdfast_server::raft::Beginning;
 use holdfast_state::types::feature_level;
+use holdfast_store::raft::Beginning;
+use holdfast_store::raft::node::Node;
+use holdfast_store::storage::data_dir::Starts;
+use holdfast_store::storage::peer_progress::Memory;
+use holdfast_store::transport::Inbound;
+use holdfast_store::transport::handshake::Greeter;
 use parking_lot::Mutex;
 use rand::{Rng, RngExt};
 

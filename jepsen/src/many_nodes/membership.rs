@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use holdfast_proto::command::member_change::{Add, Bootstrap, Change, Remove};
 use holdfast_proto::etcd::etcdserverpb::Member;
-use holdfast_server::node::Call;
 use holdfast_state::Members;
+use holdfast_store::raft::node::Call;
 use parking_lot::Mutex;
 use rand::RngExt;
 

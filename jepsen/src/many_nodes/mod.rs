@@ -51,11 +51,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use holdfast_server::node::Node;
 use holdfast_state::Reader;
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::fs::SimFs;
 use holdfast_state::wal::Log;
+use holdfast_store::raft::node::Node;
 use parking_lot::Mutex;
 use rand::{Rng, RngExt};
 

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
-use holdfast_server::node::{Call, Node, Renewed};
+use holdfast_store::raft::node::{Call, Node};
+use holdfast_store::types::Renewed;
 
 use super::faults::Fault;
 use super::report::Plan;

@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::LeaseGrantRequest;
-use holdfast_server::node::{Call, Node, Renewed};
 use holdfast_state::Answer;
+use holdfast_store::raft::node::{Call, Node};
+use holdfast_store::types::Renewed;
 use openraft_rt::{AsyncRuntime, Instant as _};
 use parking_lot::Mutex;
 use rand::RngExt;

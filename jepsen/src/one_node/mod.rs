@@ -17,14 +17,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use holdfast_server::node::Node;
-use holdfast_server::peer::Inbound;
-use holdfast_server::peer::greeting::{Greeter, Starts};
-use holdfast_server::peer::memory::Memory;
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::fs::SimFs;
 use holdfast_state::wal::Log;
 use holdfast_state::{Machine, StateEngine, StoreError};
+use holdfast_store::raft::node::Node;
+use holdfast_store::storage::data_dir::Starts;
+use holdfast_store::storage::peer_progress::Memory;
+use holdfast_store::transport::Inbound;
+use holdfast_store::transport::handshake::Greeter;
 use parking_lot::Mutex;
 use rand::{Rng, RngExt};
 
@@ -371,14 +372,14 @@ impl World {
         let greeter = Greeter::new(MEMBER, Starts::default(), Arc::new(memory), &inbound);
         let parts = sim_node::Parts {
             member: MEMBER,
-            beginning: holdfast_server::raft::Beginning::New([MEMBER].into()),
+            beginning: holdfast_store::raft::Beginning::New([MEMBER].into()),
             disk: machinery::disk(self.disk.clone(), self.mutant, &self.syncs),
             engine: Arc::clone(&self.engine),
             log_options,
             store_options,
             newest_level: holdfast_state::FEATURE_LEVEL,
             settings,
-            transport: Arc::new(holdfast_server::peer::Alone),
+            transport: Arc::new(holdfast_store::transport::Alone),
             inbound,
             greeter: Arc::new(greeter),
             on_quarantine: Box::new(|_| {}),

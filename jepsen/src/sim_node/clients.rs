@@ -14,9 +14,10 @@ use holdfast_proto::etcd::etcdserverpb::{
     CompactionRequest, Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp,
     ResponseHeader, TxnRequest,
 };
-use holdfast_server::node::{Call, CallError, Node};
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::{Answer, Reader, Record, Refusal};
+use holdfast_store::raft::node::{Call, Node};
+use holdfast_store::types::CallError;
 use openraft_rt::AsyncRuntime;
 use parking_lot::Mutex;
 use rand::RngExt;

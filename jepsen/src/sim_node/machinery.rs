@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use holdfast_server::exec::{Clock, Exec, Work};
 use holdfast_state::fs::{SimFs, WalFs};
+use holdfast_store::runtime::{Clock, Exec, Work};
 use openraft_rt::{AsyncRuntime, Instant};
 use parking_lot::Mutex;
 use rand::RngExt;

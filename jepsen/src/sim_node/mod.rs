@@ -8,16 +8,17 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use holdfast_server::metrics::Metrics;
-use holdfast_server::node::Node;
-use holdfast_server::peer::greeting::Greeter;
-use holdfast_server::peer::{Inbound, Transport};
-use holdfast_server::raft::{self, Beginning, NodeOptions, StartError};
-use holdfast_server::watch::{self, Hub};
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::fs::WalFs;
 use holdfast_state::wal::{Log, LogError, LogOptions, Recovered};
 use holdfast_state::{Machine, Reader, StateEngine, StoreError};
+use holdfast_store::metrics::Metrics;
+use holdfast_store::raft::node::Node;
+use holdfast_store::raft::{Beginning, NodeOptions, StartError};
+use holdfast_store::transport::handshake::Greeter;
+use holdfast_store::transport::{Inbound, Transport};
+use holdfast_store::watch::Hub;
+use holdfast_store::{raft, watch};
 use parking_lot::Mutex;
 use rand::RngExt;
 
@@ -31,7 +32,7 @@ pub(crate) const ELECTION: Duration = Duration::from_millis(700);
 
 thread_local! {
     /// Nobody reads them here. New ones for each start would take a twelfth of a run.
-    static METRICS: Arc<Metrics> = Arc::new(Metrics::new(false));
+    static METRICS: Arc<Metrics> = Arc::new(Metrics::new());
 }
 
 /// Why a start failed.
@@ -156,8 +157,8 @@ pub(crate) async fn start(parts: Parts, boot: &Mutex<Boot>) -> Result<Node, Boot
         watch::Options::default(),
         clock.clone(),
     );
-    holdfast_server::exec::Exec::start(&*exec, "hub", Box::new(hub_worker));
-    holdfast_server::exec::Exec::start(&*exec, "catch-up", Box::new(catch_up));
+    holdfast_store::runtime::Exec::start(&*exec, "hub", Box::new(hub_worker));
+    holdfast_store::runtime::Exec::start(&*exec, "catch-up", Box::new(catch_up));
     let options = NodeOptions {
         cluster_id: CLUSTER,
         member_id: parts.member,
@@ -173,9 +174,9 @@ pub(crate) async fn start(parts: Parts, boot: &Mutex<Boot>) -> Result<Node, Boot
         flush_log_bytes: parts.settings.flush_log_bytes,
         keep_log_bytes: parts.settings.keep_log_bytes,
         // Small steps, so that some lives end during a sweep.
-        sweep: holdfast_server::sweep::Options {
+        sweep: holdfast_store::storage::gc::Options {
             batch_limit: 7,
-            ..holdfast_server::sweep::Options::default()
+            ..holdfast_store::storage::gc::Options::default()
         },
         auto_compaction: None,
         compare_every: Some(Duration::from_secs(2)),

@@ -8,11 +8,9 @@ pub mod status;
 
 use std::io;
 
-use crate::logging;
-
 /// Why there is no connection, for whoever runs a command.
 pub(crate) fn explain(error: &io::Error) -> String {
-    let text = logging::chain(error);
+    let text = holdfast_store::types::error_chain(error);
     // The name of TLS's alert.
     if text.contains("CertificateRequired") {
         return "the server wants a certificate: name one with --cert and --key".to_owned();

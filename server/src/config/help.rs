@@ -2,15 +2,10 @@
 
 use std::fmt::Write as _;
 
+use holdfast_store::version::{ETCD_VERSION, HOLDFAST_VERSION};
+
 use super::flags::{self, Flag, Group, Standing};
 use super::parse;
-
-/// The etcd version whose behaviour is followed; clients and tools look at it.
-pub const ETCD_VERSION: &str = "3.7.1";
-/// The etcd cluster and storage version reported.
-pub const ETCD_CLUSTER_VERSION: &str = "3.7.0";
-/// Our own version.
-pub const HOLDFAST_VERSION: &str = env!("CARGO_PKG_VERSION");
 
 const INTRODUCTION: &str = "\
 Holdfast keeps small, important data: keys and values in order, with history and watches.

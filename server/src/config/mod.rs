@@ -21,17 +21,18 @@ use std::time::Duration;
 
 use holdfast_net::tls::{Clients, Settings};
 pub use holdfast_net::url::{ListenUrl, check_peer, host_of, unix_path};
+use holdfast_store::bootstrap::MemoryBudget;
+use holdfast_store::storage::compactor::Retention;
+use holdfast_store::storage::gc;
+use holdfast_store::watch;
 
 pub use self::dev::{DevOptions, DevRestartOptions};
 use self::flags::Standing;
-pub use self::help::{ETCD_CLUSTER_VERSION, ETCD_VERSION, HOLDFAST_VERSION};
 use self::parse::{Asked, Values};
 pub use self::recover::RecoverOptions;
 pub use self::snapshot::{RestoreOptions, SnapshotCommand, StatusFormat};
 pub use self::status::StatusOptions;
-pub(crate) use self::value::duration;
-use crate::auto_compact::Retention;
-use crate::{logging, resource, sweep, watch};
+use crate::{logging, resource};
 
 /// Variables of the process, as `std::env::vars_os` gives them.
 pub type Environment = Vec<(OsString, OsString)>;
@@ -96,16 +97,8 @@ pub struct DumpStateOptions {
 /// A node's settings.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The member's name.
-    pub name: String,
-    /// Where the data is kept.
-    pub data_dir: PathBuf,
-    /// Whether the data is in memory instead, and ends with the node. No flag sets this.
-    pub is_in_memory: bool,
-    /// Where the raft log is kept, if not inside the data folder.
-    pub wal_dir: Option<PathBuf>,
-    /// The token of a copied data folder, if the operator says that this copy is the newest.
-    pub accepted_copy: Option<String>,
+    /// The configuration of the store.
+    pub store: holdfast_store::bootstrap::Config,
     /// Where clients connect.
     pub listen_client_urls: Vec<ListenUrl>,
     /// Where only HTTP is served, not gRPC. The client addresses serve both.
@@ -128,40 +121,10 @@ pub struct Config {
     pub services: resource::Network,
     /// Whether etcd's clients may not write what the resource API keeps, and strangers may not read it.
     pub guards_registry: bool,
-    /// Where other members connect. Empty if no peer flag is set.
-    pub listen_peer_urls: Vec<ListenUrl>,
     /// TLS for clients: for the addresses above, and to ask other members how they are.
     pub client_tls: Option<Settings>,
-    /// TLS between members.
-    pub peer_tls: Option<Settings>,
-    /// Whether a member's certificate must be for one of its addresses.
-    pub checks_peer_names: bool,
-    /// What clients are told to connect to.
-    pub advertise_client_urls: Vec<String>,
-    /// What peers are told to connect to; the member's id is made from it.
-    pub initial_advertise_peer_urls: Vec<String>,
-    /// The members at the first start: names and addresses. Empty means this one alone.
-    pub initial_cluster: Vec<(String, String)>,
-    /// Whether the first start joins a cluster instead of making one.
-    pub is_joining: bool,
-    /// Whether a change of members must leave a quorum that runs.
-    pub is_reconfig_strict: bool,
-    /// How many learners a cluster may have.
-    pub max_learners: u64,
-    /// Gives clusters with equal addresses different ids.
-    pub initial_cluster_token: String,
-    /// Time between a leader's heartbeats.
-    pub heartbeat_interval: Duration,
-    /// Time without a leader before an election.
-    pub election_timeout: Duration,
-    /// How long a request may take inside the node: etcd's five seconds and two elections.
-    pub request_timeout: Duration,
     /// How long the rest of a long answer is kept while its client reads nothing. No flag sets this.
     pub unread_timeout: Duration,
-    /// The largest request in bytes.
-    pub max_request_bytes: usize,
-    /// The most operations of one transaction.
-    pub max_txn_ops: usize,
     /// Which tokens there are for users, as the flag has it.
     pub auth_token: String,
     /// How long a simple token lives after its last use; zero for the default.
@@ -174,51 +137,18 @@ pub struct Config {
     pub keepalive_interval: Option<Duration>,
     /// How long the answer to a ping may take.
     pub keepalive_timeout: Duration,
-    /// The quota: the largest size of the database in bytes. Negative for none.
-    pub quota_backend_bytes: i64,
-    /// How much history is kept; none keeps it until somebody compacts.
-    pub auto_compaction: Option<Retention>,
-    /// How often members compare what they hold; none for never.
-    pub compare_every: Option<Duration>,
-    /// How fast compacted history is removed.
-    pub sweep: sweep::Options,
     /// Requests slower than this are logged.
     pub slow_request: Duration,
-    /// How often an idle watcher is told of progress, if it asked for that.
-    pub watch_progress_interval: Duration,
     /// Whether latency histograms are kept for each gRPC method.
     pub has_extensive_metrics: bool,
     /// Threads that serve connections.
     pub client_shards: usize,
-    /// How memory is split.
-    pub memory: MemoryBudget,
-    /// Bytes that the scrub reads per second; 0: none.
-    pub scrub_rate: u64,
-    /// Whether writes of the log bypass the page cache, if the file system supports that.
-    pub has_direct_log: bool,
     /// Whether the process ends when its standard input is closed.
     pub ends_with_stdin: bool,
     /// What is logged, how and where.
     pub log: logging::Options,
     /// What the operator should hear about these settings.
     pub notes: Vec<Note>,
-}
-
-/// The memory budget and its parts. The index of keys is in `values`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MemoryBudget {
-    /// The index of keys, and values in the room that it leaves.
-    pub values: u64,
-    /// Recent change sets, for watchers.
-    pub ring: u64,
-    /// RocksDB's write buffers.
-    pub memtables: u64,
-    /// RocksDB's blocks.
-    pub block_cache: u64,
-    /// The log's recent entries.
-    pub log_tail: u64,
-    /// Connections, running answers, and what the allocator holds in reserve.
-    pub rest: u64,
 }
 
 /// Something about the settings that is worth a line in the log.
@@ -441,7 +371,7 @@ fn auto_compaction(values: &Values) -> Result<Option<Retention>, ConfigError> {
     }
     let period = match number {
         Some(hours) => Some(Duration::from_secs(3600) * hours),
-        None => duration(text),
+        None => value::parse_duration(text),
     };
     match period {
         Some(Duration::ZERO) => Ok(None),
@@ -581,17 +511,10 @@ impl Config {
         }
         Ok(Self {
             client_tls,
-            peer_tls,
-            checks_peer_names: !values.boolean("peer-skip-client-san-verification"),
             api_cert_dir,
             access: api::access(values)?,
             services: api::services(values)?,
             guards_registry: values.boolean("guard-registry"),
-            data_dir,
-            is_in_memory: false,
-            wal_dir: optional(values.text("wal-dir")),
-            accepted_copy: Some(values.text("accept-copied-data").to_owned())
-                .filter(|copy| !copy.is_empty()),
             listen_client_urls,
             listen_client_http_urls,
             has_gateway: values.boolean("enable-grpc-gateway"),
@@ -599,70 +522,19 @@ impl Config {
             host_whitelist: values.list("host-whitelist"),
             listen_metrics_urls,
             listen_api_urls: urls(values, "listen-api-urls", ListenUrl::parse_api)?,
-            advertise_client_urls,
-            initial_advertise_peer_urls,
-            listen_peer_urls,
-            initial_cluster,
-            is_joining,
-            is_reconfig_strict: values.boolean("strict-reconfig-check"),
-            max_learners: values.number("max-learners"),
-            initial_cluster_token: values.text("initial-cluster-token").to_owned(),
-            heartbeat_interval: Duration::from_millis(heartbeat),
-            election_timeout,
-            request_timeout: Duration::from_secs(5)
-                + 2 * election_timeout.max(Duration::from_secs(1)),
             unread_timeout: UNREAD_TIMEOUT,
-            max_request_bytes: values.number("max-request-bytes"),
-            max_txn_ops: values.number("max-txn-ops"),
             auth_token: values.text("auth-token").to_owned(),
             auth_token_ttl: Duration::from_secs(values.number("auth-token-ttl")),
             bcrypt_cost: values.number("bcrypt-cost"),
             max_concurrent_streams: values.number("max-concurrent-streams"),
             keepalive_interval: (!keepalive_interval.is_zero()).then_some(keepalive_interval),
             keepalive_timeout: values.duration("grpc-keepalive-timeout"),
-            quota_backend_bytes: match values.number("quota-backend-bytes") {
-                0 => 2 << 30,
-                quota => quota,
-            },
             slow_request: values.duration("warning-unary-request-duration"),
-            auto_compaction: match auto_compaction(values)? {
-                None if has_api && !values.is_set("auto-compaction-retention") => {
-                    Some(Retention::Time(API_RETENTION))
-                }
-                retention => retention,
-            },
-            sweep: sweep::Options {
-                // As in etcd, zero means the default.
-                batch_limit: match values.number("compaction-batch-limit") {
-                    0 => sweep::Options::default().batch_limit,
-                    limit => limit,
-                },
-                pause: match values.duration("compaction-sleep-interval") {
-                    Duration::ZERO => sweep::Options::default().pause,
-                    pause => pause,
-                },
-            },
-            compare_every: Some(values.duration("corrupt-check-time"))
-                .filter(|interval| !interval.is_zero()),
-            watch_progress_interval: match values.duration("watch-progress-notify-interval") {
-                // As in etcd, zero means the default, and a short interval is raised to the minimum.
-                Duration::ZERO => watch::Options::default().progress_interval,
-                interval => interval.max(PROGRESS_INTERVAL_MIN),
-            },
             has_extensive_metrics: values.text("metrics") == "extensive",
             client_shards: match values.number("client-shards") {
                 0 => std::thread::available_parallelism().map_or(1, usize::from),
                 shards => shards,
             },
-            memory: MemoryBudget::split(values.size("memory-budget")).ok_or_else(|| {
-                ConfigError::BadValue {
-                    place: values.place("memory-budget"),
-                    value: values.text("memory-budget").to_owned(),
-                    expected: "at least 64MiB".to_owned(),
-                }
-            })?,
-            has_direct_log: values.boolean("wal-direct-writes"),
-            scrub_rate: values.size("scrub-rate"),
             ends_with_stdin: values.boolean("end-with-stdin"),
             log: logging::Options::new(
                 values.text("log-level"),
@@ -670,57 +542,74 @@ impl Config {
                 &values.list("log-outputs"),
             ),
             notes,
-            name,
+            store: holdfast_store::bootstrap::Config {
+                peer_tls,
+                checks_peer_names: !values.boolean("peer-skip-client-san-verification"),
+                data_dir,
+                is_in_memory: false,
+                wal_dir: optional(values.text("wal-dir")),
+                accepted_copy: Some(values.text("accept-copied-data").to_owned())
+                    .filter(|copy| !copy.is_empty()),
+                advertise_client_urls,
+                initial_advertise_peer_urls,
+                listen_peer_urls,
+                initial_cluster,
+                is_joining,
+                is_reconfig_strict: values.boolean("strict-reconfig-check"),
+                max_learners: values.number("max-learners"),
+                initial_cluster_token: values.text("initial-cluster-token").to_owned(),
+                heartbeat_interval: Duration::from_millis(heartbeat),
+                election_timeout,
+                request_timeout: holdfast_store::bootstrap::Config::default_request_timeout(
+                    election_timeout,
+                ),
+                max_request_bytes: values.number("max-request-bytes"),
+                max_txn_ops: values.number("max-txn-ops"),
+                quota_backend_bytes: match values.number("quota-backend-bytes") {
+                    0 => 2 << 30,
+                    quota => quota,
+                },
+                auto_compaction: match auto_compaction(values)? {
+                    None if has_api && !values.is_set("auto-compaction-retention") => {
+                        Some(Retention::Time(API_RETENTION))
+                    }
+                    retention => retention,
+                },
+                sweep: gc::Options {
+                    // As in etcd, zero means the default.
+                    batch_limit: match values.number("compaction-batch-limit") {
+                        0 => gc::Options::default().batch_limit,
+                        limit => limit,
+                    },
+                    pause: match values.duration("compaction-sleep-interval") {
+                        Duration::ZERO => gc::Options::default().pause,
+                        pause => pause,
+                    },
+                },
+                compare_every: Some(values.duration("corrupt-check-time"))
+                    .filter(|interval| !interval.is_zero()),
+                watch_progress_interval: match values.duration("watch-progress-notify-interval") {
+                    // As in etcd, zero means the default, and a short interval is raised to the minimum.
+                    Duration::ZERO => watch::Options::default().progress_interval,
+                    interval => interval.max(PROGRESS_INTERVAL_MIN),
+                },
+                memory: MemoryBudget::split(values.size("memory-budget")).ok_or_else(|| {
+                    ConfigError::BadValue {
+                        place: values.place("memory-budget"),
+                        value: values.text("memory-budget").to_owned(),
+                        expected: "at least 64MiB".to_owned(),
+                    }
+                })?,
+                has_direct_log: values.boolean("wal-direct-writes"),
+                scrub_rate: values.size("scrub-rate"),
+                name,
+            },
         })
     }
 
     /// A peer address on which anybody can act as a member, if there is one.
     pub(crate) fn unauthenticated_peer_url(&self) -> Option<&ListenUrl> {
-        unauthenticated(&self.listen_peer_urls, self.peer_tls.as_ref())
-    }
-
-    /// The members that a new cluster begins with: names and addresses. Fails if the settings do not fit this member.
-    pub fn initial_members(&self) -> Result<Vec<(String, Vec<String>)>, ConfigError> {
-        if self.initial_cluster.is_empty() {
-            let own = self.initial_advertise_peer_urls.clone();
-            return Ok(vec![(self.name.clone(), own)]);
-        }
-        let mut members: Vec<(String, Vec<String>)> = Vec::new();
-        for (name, url) in &self.initial_cluster {
-            if let Some((_, taken)) = members
-                .iter()
-                .flat_map(|(name, urls)| urls.iter().map(move |url| (name, url)))
-                .find(|(_, taken)| *taken == url)
-            {
-                return Err(ConfigError::Invalid(format!(
-                    "--initial-cluster has {taken} twice; every member needs addresses of its own"
-                )));
-            }
-            match members.iter_mut().find(|(known, _)| known == name) {
-                Some((_, urls)) => urls.push(url.clone()),
-                None => members.push((name.clone(), vec![url.clone()])),
-            }
-        }
-        let Some((_, named)) = members.iter().find(|(name, _)| *name == self.name) else {
-            let name = &self.name;
-            return Err(ConfigError::Invalid(format!(
-                "couldn't find local name {name:?} in --initial-cluster"
-            )));
-        };
-        let advertised = &self.initial_advertise_peer_urls;
-        let within = |a: &[String], b: &[String]| {
-            a.iter()
-                .all(|a| b.iter().any(|b| holdfast_net::url::is_same(a, b)))
-        };
-        if !within(named, advertised) || !within(advertised, named) {
-            return Err(ConfigError::Invalid(format!(
-                "--initial-cluster has {}={} but --initial-advertise-peer-urls has {}; make them equal",
-                self.name,
-                named.join(","),
-                advertised.join(",")
-            )));
-        }
-        Ok(members)
+        unauthenticated(&self.store.listen_peer_urls, self.store.peer_tls.as_ref())
     }
 }
 
@@ -728,35 +617,6 @@ impl Config {
 fn unauthenticated<'a>(urls: &'a [ListenUrl], tls: Option<&Settings>) -> Option<&'a ListenUrl> {
     let verifies = tls.is_some_and(|tls| tls.clients == Clients::Required);
     urls.iter().find(|url| !(url.is_secure() && verifies))
-}
-
-impl MemoryBudget {
-    /// All parts together.
-    pub fn total(&self) -> u64 {
-        self.values + self.ring + self.memtables + self.block_cache + self.log_tail + self.rest
-    }
-
-    /// Splits a total; `None` if it is too small to be split.
-    pub fn split(total: u64) -> Option<Self> {
-        const MIB: u64 = 1 << 20;
-        if total < 64 * MIB {
-            return None;
-        }
-        let memtables = (total / 4).min(48 * MIB);
-        let ring = (total / 16).min(16 * MIB);
-        let log_tail = (total / 16).min(4 * MIB);
-        let block_cache = total / 8;
-        let rest = total / 8;
-        let values = total - memtables - ring - log_tail - block_cache - rest;
-        Some(Self {
-            values,
-            ring,
-            memtables,
-            block_cache,
-            log_tail,
-            rest,
-        })
-    }
 }
 
 fn refuse_what_is_not_built(values: &Values) -> Result<(), ConfigError> {

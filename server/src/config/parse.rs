@@ -331,7 +331,7 @@ impl Values {
 
     /// A duration flag's value.
     pub(super) fn duration(&self, name: &str) -> Duration {
-        value::duration(self.text(name)).expect("checked when it was set")
+        value::parse_duration(self.text(name)).expect("checked when it was set")
     }
 
     /// A size flag's value in bytes.
@@ -349,7 +349,7 @@ impl Values {
 fn is_default(flag: &Flag, text: &str) -> bool {
     match flag.kind {
         Kind::Bool => value::boolean(text) == value::boolean(flag.default),
-        Kind::Duration => value::duration(text) == value::duration(flag.default),
+        Kind::Duration => value::parse_duration(text) == value::parse_duration(flag.default),
         Kind::Size => value::size(text) == value::size(flag.default),
         Kind::List => value::list(text) == value::list(flag.default) || text.is_empty(),
         Kind::Number(..) | Kind::Text | Kind::Choice(_) => text == flag.default,

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use holdfast_net::tls::Settings;
 
 use super::{
-    Asked, Config, ConfigError, Invocation, Values, advertised_urls, flags, help, initial_cluster,
+    Asked, ConfigError, Invocation, Values, advertised_urls, flags, help, initial_cluster,
     optional, status, tls,
 };
 
@@ -51,7 +51,7 @@ pub struct RestoreOptions {
     /// The file.
     pub file: PathBuf,
     /// The new node, as far as it matters: name, folders, addresses and token.
-    pub config: Config,
+    pub config: holdfast_store::bootstrap::Config,
     /// Whether the file's digest is not checked.
     pub skips_hash_check: bool,
     /// By how much the newest revision is raised; everything up to there is then compacted. `None` leaves it to the data.
@@ -124,17 +124,19 @@ fn restore(file: PathBuf, values: &Values) -> Result<RestoreOptions, ConfigError
     let name = values.text("name").to_owned();
     let data_dir =
         optional(values.text("data-dir")).unwrap_or_else(|| PathBuf::from(format!("{name}.etcd")));
-    let config = Config {
+    let config = holdfast_store::bootstrap::Config {
         data_dir,
         wal_dir: optional(values.text("wal-dir")),
         initial_advertise_peer_urls: advertised_urls(values, "initial-advertise-peer-urls")?,
         initial_cluster: initial_cluster(values)?,
         initial_cluster_token: values.text("initial-cluster-token").to_owned(),
         name,
-        ..Config::default()
+        ..Default::default()
     };
     // Check this now rather than after a long copy.
-    config.initial_members()?;
+    config
+        .initial_members()
+        .map_err(|error| ConfigError::Invalid(error.to_string()))?;
     Ok(RestoreOptions {
         file,
         config,

@@ -28,20 +28,20 @@ fn refusal(arguments: &[&str]) -> String {
 #[test]
 fn no_arguments_mean_a_local_node() {
     let config = read(&[], &[]).unwrap();
-    assert_eq!(config.data_dir, Path::new("default.etcd"));
+    assert_eq!(config.store.data_dir, Path::new("default.etcd"));
     assert_eq!(
         config.listen_client_urls[0].address().to_string(),
         "127.0.0.1:2379"
     );
-    assert_eq!(config.heartbeat_interval, Duration::from_millis(100));
-    assert_eq!(config.election_timeout, Duration::from_millis(700));
-    assert_eq!(config.request_timeout, Duration::from_secs(7));
-    assert_eq!(config.max_request_bytes, 1_572_864);
-    assert_eq!(config.quota_backend_bytes, 2 << 30);
+    assert_eq!(config.store.heartbeat_interval, Duration::from_millis(100));
+    assert_eq!(config.store.election_timeout, Duration::from_millis(700));
+    assert_eq!(config.store.request_timeout, Duration::from_secs(7));
+    assert_eq!(config.store.max_request_bytes, 1_572_864);
+    assert_eq!(config.store.quota_backend_bytes, 2 << 30);
     assert_eq!(config.max_concurrent_streams, u32::MAX);
     assert_eq!(config.notes, []);
     assert_eq!(
-        config.initial_members().unwrap()[0].1,
+        config.store.initial_members().unwrap()[0].1,
         ["http://localhost:2380"]
     );
 }
@@ -58,7 +58,10 @@ fn the_progress_interval_has_a_default_and_a_minimum() {
             "experimental-watch-progress-notify-interval",
         ] {
             let config = read(&[&format!("--{flag}={given}")], &[]).unwrap();
-            assert_eq!(config.watch_progress_interval, meant, "--{flag}={given}");
+            assert_eq!(
+                config.store.watch_progress_interval, meant,
+                "--{flag}={given}"
+            );
         }
     }
 }
@@ -72,11 +75,15 @@ fn flags_take_one_dash_or_two_and_a_value_after_equals_or_space() {
         &["-name", "one"],
     ] {
         let config = read(arguments, &[]).unwrap();
-        assert_eq!(config.name, "one", "{arguments:?}");
-        assert_eq!(config.data_dir, Path::new("one.etcd"), "{arguments:?}");
+        assert_eq!(config.store.name, "one", "{arguments:?}");
+        assert_eq!(
+            config.store.data_dir,
+            Path::new("one.etcd"),
+            "{arguments:?}"
+        );
     }
     assert_eq!(
-        read(&["--name=one", "--name=two"], &[]).unwrap().name,
+        read(&["--name=one", "--name=two"], &[]).unwrap().store.name,
         "two"
     );
 }
@@ -139,8 +146,8 @@ fn a_flag_beats_its_variable_and_both_beat_the_default() {
         ("ETCD_LOG_LEVEL", ""),
     ];
     let config = read(&["--name=flag"], &environment).unwrap();
-    assert_eq!(config.name, "flag");
-    assert_eq!(config.data_dir, Path::new("/data"));
+    assert_eq!(config.store.name, "flag");
+    assert_eq!(config.store.data_dir, Path::new("/data"));
     assert_eq!(
         config.notes,
         [Note::ShadowedVariable("ETCD_NAME".to_owned())]
@@ -207,9 +214,9 @@ fn a_kubeadm_command_line_without_tls_is_accepted() {
         config.listen_metrics_urls[0].address().to_string(),
         "127.0.0.1:2381"
     );
-    assert_eq!(config.watch_progress_interval, Duration::from_secs(5));
+    assert_eq!(config.store.watch_progress_interval, Duration::from_secs(5));
     assert_eq!(
-        config.initial_members().unwrap()[0].1,
+        config.store.initial_members().unwrap()[0].1,
         ["http://10.0.0.1:2380"]
     );
 }
@@ -263,13 +270,13 @@ fn a_kubeadm_command_line_is_accepted() {
     .unwrap();
     let is_open = |note: &Note| matches!(note, Note::WithoutTls(_));
     assert!(!config.notes.iter().any(is_open), "{:?}", config.notes);
-    let (clients, peers) = (config.client_tls.unwrap(), config.peer_tls.unwrap());
+    let (clients, peers) = (config.client_tls.unwrap(), config.store.peer_tls.unwrap());
     assert_eq!(clients.clients, Clients::Required);
     assert!(clients.names_users && !peers.names_users);
     assert!(peers.is_between_members && !clients.is_between_members);
     assert_eq!(peers.authorities.as_deref(), Some(Path::new("/pki/ca.crt")));
     assert_eq!(peers.identity.unwrap().key, Path::new("/pki/peer.key"));
-    assert!(config.checks_peer_names);
+    assert!(config.store.checks_peer_names);
 }
 
 #[test]
@@ -287,7 +294,7 @@ fn https_and_http_addresses_may_be_mixed_and_the_open_ones_are_noted() {
     );
     let clients = config.client_tls.unwrap();
     assert_eq!(clients.clients, Clients::Unasked);
-    assert!(config.peer_tls.is_none());
+    assert!(config.store.peer_tls.is_none());
     // Without any certificate, there is no TLS, and nothing to say.
     let config = read(&[], &[]).unwrap();
     assert!(config.client_tls.is_none() && config.notes.is_empty());
@@ -315,7 +322,7 @@ fn certificates_made_at_start_are_kept_in_the_data_folder() {
         making.hosts,
         ["10.0.0.1", "127.0.0.1", "a.example", "localhost"]
     );
-    assert!(config.peer_tls.unwrap().trusts_any_server);
+    assert!(config.store.peer_tls.unwrap().trusts_any_server);
     // Those that are given win, as in etcd.
     let given = ["--auto-tls", "--cert-file=/c.pem", "--key-file=/k.pem"];
     let config = read(&given, &[]).unwrap();
@@ -406,7 +413,7 @@ fn contradicting_flags_are_refused_with_the_error_text_of_etcd() {
 
 #[test]
 fn the_initial_cluster_must_fit_the_member() {
-    let attempt = |arguments: &[&str]| read(arguments, &[]).unwrap().initial_members();
+    let attempt = |arguments: &[&str]| read(arguments, &[]).unwrap().store.initial_members();
     let urls = |members: Vec<(String, Vec<String>)>| members[0].1.clone();
     let of_one = attempt(&["--initial-cluster=default=http://127.0.0.1:2380"]);
     assert_eq!(urls(of_one.unwrap()), ["http://127.0.0.1:2380"]);
@@ -451,10 +458,10 @@ fn a_config_file_replaces_all_flags_and_variables() {
 
     let config = read(&[&flag, "--name=flag"], &[("ETCD_DATA_DIR", "/data")]).unwrap();
 
-    assert_eq!(config.name, "file");
-    assert_eq!(config.data_dir, Path::new("file.etcd"));
-    assert_eq!(config.heartbeat_interval, Duration::from_millis(50));
-    assert_eq!(config.watch_progress_interval, Duration::from_secs(5));
+    assert_eq!(config.store.name, "file");
+    assert_eq!(config.store.data_dir, Path::new("file.etcd"));
+    assert_eq!(config.store.heartbeat_interval, Duration::from_millis(50));
+    assert_eq!(config.store.watch_progress_interval, Duration::from_secs(5));
     assert_eq!(config.notes, [Note::OnlyFileCounts(path)]);
 }
 
@@ -531,9 +538,9 @@ fn read_file(text: &str) -> Result<Config, String> {
 #[test]
 fn the_sample_config_file_of_etcd_is_read() {
     let config = read_file(SAMPLE).unwrap();
-    assert_eq!(config.name, "default");
-    assert_eq!(config.data_dir, Path::new("default.etcd"));
-    assert_eq!(config.election_timeout, Duration::from_millis(1000));
+    assert_eq!(config.store.name, "default");
+    assert_eq!(config.store.data_dir, Path::new("default.etcd"));
+    assert_eq!(config.store.election_timeout, Duration::from_millis(1000));
     assert_eq!(config.log.level, tracing::level_filters::LevelFilter::DEBUG);
     let noted = format!("{:?}", config.notes);
     for name in ["discovery-fallback", "enable-pprof"] {
@@ -551,17 +558,20 @@ fn common_forms_of_yaml_are_read() {
          log-level: |-\n  warn\nclient-transport-security:\n",
     )
     .unwrap();
-    assert_eq!(config.name, "node one");
-    assert_eq!(config.max_txn_ops, 7);
-    assert_eq!(config.election_timeout, Duration::from_millis(900));
+    assert_eq!(config.store.name, "node one");
+    assert_eq!(config.store.max_txn_ops, 7);
+    assert_eq!(config.store.election_timeout, Duration::from_millis(900));
     assert_eq!(config.keepalive_interval, Some(Duration::from_secs(5)));
     assert_eq!(config.slow_request, Duration::from_secs(90));
     assert_eq!(config.listen_client_urls.len(), 2);
-    assert_eq!(config.advertise_client_urls, ["http://a:1", "http://b:2"]);
+    assert_eq!(
+        config.store.advertise_client_urls,
+        ["http://a:1", "http://b:2"]
+    );
     assert!(!config.has_gateway);
     assert_eq!(config.log.level, tracing::level_filters::LevelFilter::WARN);
-    assert_eq!(read_file("# nothing\n").unwrap().name, "default");
-    assert_eq!(read_file("").unwrap().name, "default");
+    assert_eq!(read_file("# nothing\n").unwrap().store.name, "default");
+    assert_eq!(read_file("").unwrap().store.name, "default");
 }
 
 #[test]
@@ -641,12 +651,12 @@ fn certificates_are_read_from_the_sections_of_a_config_file() {
          skip-client-san-verification: true\n",
     )
     .unwrap();
-    let (clients, peers) = (config.client_tls.unwrap(), config.peer_tls.unwrap());
+    let (clients, peers) = (config.client_tls.unwrap(), config.store.peer_tls.unwrap());
     let names = ["a", "b"].map(str::to_owned).to_vec();
     assert_eq!(clients.allowed, Allowed::CommonNames(names));
     assert_eq!(peers.allowed, Allowed::Hosts(vec!["x".to_owned()]));
     assert_eq!(peers.identity.unwrap().certificate, Path::new("/pc.pem"));
-    assert!(!config.checks_peer_names);
+    assert!(!config.store.checks_peer_names);
 }
 
 #[test]
@@ -682,7 +692,7 @@ fn the_memory_budget_is_the_sum_of_its_parts() {
 
 #[test]
 fn the_compaction_mode_decides_the_unit_of_the_retention() {
-    let retention = |arguments: &[&str]| read(arguments, &[]).unwrap().auto_compaction;
+    let retention = |arguments: &[&str]| read(arguments, &[]).unwrap().store.auto_compaction;
     let text = |text: &str| format!("--auto-compaction-retention={text}");
     let hours = |hours: u64| Some(Retention::Time(Duration::from_secs(3600 * hours)));
     assert_eq!(

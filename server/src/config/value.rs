@@ -1,6 +1,6 @@
 //! Reads single values in the forms that etcd's users write them: Go booleans and durations, byte sizes.
 
-use std::time::Duration;
+pub(super) use holdfast_etcd::duration::parse_duration;
 
 use super::flags::Kind;
 
@@ -11,7 +11,7 @@ pub(super) fn check(kind: Kind, text: &str) -> Result<(), String> {
         Kind::Bool => boolean(text)
             .map(drop)
             .ok_or_else(|| "true or false".to_owned()),
-        Kind::Duration => duration(text)
+        Kind::Duration => parse_duration(text)
             .map(drop)
             .ok_or_else(|| "a duration such as 500ms, 10s or 1m30s".to_owned()),
         Kind::Size => size(text)
@@ -35,58 +35,6 @@ pub(super) fn boolean(text: &str) -> Option<bool> {
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
         _ => None,
     }
-}
-
-/// A duration as Go writes it, without the negative ones: no flag has a use for them.
-pub(crate) fn duration(text: &str) -> Option<Duration> {
-    if text == "0" {
-        return Some(Duration::ZERO);
-    }
-    let mut rest = text.strip_prefix('+').unwrap_or(text);
-    if rest.is_empty() {
-        return None;
-    }
-    let mut total = Duration::ZERO;
-    while !rest.is_empty() {
-        let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.')?;
-        let (number, after) = rest.split_at(digits);
-        let end = after
-            .find(|c: char| c.is_ascii_digit() || c == '.')
-            .unwrap_or(after.len());
-        let (unit, next) = after.split_at(end);
-        let nanoseconds: u64 = match unit {
-            "ns" => 1,
-            "us" | "µs" | "μs" => 1_000,
-            "ms" => 1_000_000,
-            "s" => 1_000_000_000,
-            "m" => 60_000_000_000,
-            "h" => 3_600_000_000_000,
-            _ => return None,
-        };
-        total = total.checked_add(scaled(number, nanoseconds)?)?;
-        rest = next;
-    }
-    Some(total)
-}
-
-/// `number` (digits, at most one point) times a unit of so many nanoseconds.
-fn scaled(number: &str, nanoseconds: u64) -> Option<Duration> {
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    if whole.is_empty() && fraction.is_empty() {
-        return None;
-    }
-    let whole: u64 = if whole.is_empty() {
-        0
-    } else {
-        whole.parse().ok()?
-    };
-    let mut total = whole.checked_mul(nanoseconds)?;
-    let mut place = nanoseconds;
-    for digit in fraction.chars() {
-        place /= 10;
-        total = total.checked_add(place.checked_mul(u64::from(digit.to_digit(10)?))?)?;
-    }
-    Some(Duration::from_nanos(total))
 }
 
 /// A number of bytes, with or without a unit. `MB` and `MiB` both mean 1,048,576: as in etcd's own texts.
@@ -117,6 +65,8 @@ pub(super) fn list(text: &str) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]
@@ -142,7 +92,7 @@ mod tests {
         ];
         for (text, nanoseconds) in cases {
             assert_eq!(
-                duration(text),
+                parse_duration(text),
                 nanoseconds.map(Duration::from_nanos),
                 "{text:?}"
             );

@@ -113,18 +113,6 @@ impl Options {
     }
 }
 
-/// An error and what caused it, as one line.
-pub fn chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(error) = source {
-        text.push_str(": ");
-        text.push_str(&error.to_string());
-        source = error.source();
-    }
-    text
-}
-
 /// Starts logging for the whole process. Fails if a file cannot be opened or logging has been started before.
 pub fn start(options: &Options) -> io::Result<()> {
     let mut writers: Vec<Box<dyn Write + Send>> = Vec::new();
@@ -526,7 +514,7 @@ mod tests {
             file: "wal/1.log".to_owned(),
             source: io::ErrorKind::PermissionDenied.into(),
         };
-        let told = chain(&error);
+        let told = holdfast_store::types::error_chain(&error);
         assert!(told.starts_with("cannot read wal/1.log; "), "{told}");
         assert!(told.ends_with(": permission denied"), "{told}");
     }

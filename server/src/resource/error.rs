@@ -2,8 +2,7 @@
 
 use holdfast_machinery::meta::status::{Reason, Status};
 use holdfast_state::Refusal;
-
-use crate::node::CallError;
+use holdfast_store::types::CallError;
 
 /// The error for a read without an answer. A read can simply be tried again.
 pub(crate) fn of_read(error: CallError) -> Status {

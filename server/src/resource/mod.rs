@@ -17,6 +17,7 @@ mod face;
 mod keeper;
 mod live;
 mod meta;
+mod metrics;
 mod objects;
 mod pki;
 mod read;
@@ -34,6 +35,7 @@ use std::time::Duration;
 use holdfast_machinery::scheme::kind::{Kind, Kinds};
 use holdfast_net::dialer::Dialer;
 use holdfast_net::offload::Offload;
+use holdfast_store::raft::node::Node;
 use rustix::fs::{FileType, Mode, fchmod, fstat};
 
 use self::access::Access;
@@ -48,7 +50,6 @@ use self::objects::budget::DecodeBudget;
 pub use self::pki::Pki;
 use self::read::feed::Feeds;
 pub use self::strategy::Network;
-use crate::node::Node;
 
 /// The kubeconfig's file name in the data folder.
 pub const KUBECONFIG: &str = "admin.kubeconfig";
@@ -81,6 +82,7 @@ pub struct Api {
     access: Access,
     rights: LiveRights,
     fairness: Fairness,
+    metrics: metrics::ApiMetrics,
     large: Offload,
     decode_budget: DecodeBudget,
 }
@@ -127,6 +129,7 @@ impl Api {
     /// The API of a node. `dialer` connects to the client ports of other members.
     pub fn new(node: Node, dialer: Dialer, access: Access, options: Options) -> Self {
         Self {
+            metrics: metrics::ApiMetrics::new(&node.metrics().registrar()),
             registry: Registry {
                 node,
                 timeout: options.request_timeout,

@@ -7,6 +7,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use holdfast_net::dialer::Dialer;
 use holdfast_net::listener::Socket;
 use holdfast_net::tls::{Allowed, Settings, Tls, public_parts};
+use holdfast_store::bootstrap::StartError as MemberError;
+use holdfast_store::metrics::Metrics;
 
 use super::StartError;
 use crate::config::Config;
@@ -18,8 +20,11 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 const WARNING_DAYS: i64 = 30;
 
 /// Reads the certificates that the settings name, if they name any.
-pub(super) fn open(settings: Option<Settings>) -> Result<Option<Arc<Tls>>, StartError> {
-    settings.map(Tls::open).transpose().map_err(StartError::Tls)
+pub(super) fn open(settings: Option<Settings>) -> Result<Option<Arc<Tls>>, MemberError> {
+    settings
+        .map(Tls::open)
+        .transpose()
+        .map_err(MemberError::Tls)
 }
 
 /// Connects to the client ports of other members. Only the resource API does that.
@@ -55,7 +60,7 @@ pub(super) fn of_api(
         .chain([config.services.first().into()])
         .collect();
     let opened = Pki::open(folder, &addresses).and_then(|pki| {
-        pki.write_kubeconfig(&config.data_dir.join(KUBECONFIG), *first)?;
+        pki.write_kubeconfig(&config.store.data_dir.join(KUBECONFIG), *first)?;
         let more = config.access.client_authorities.clone();
         let proxy = config
             .access
@@ -122,4 +127,18 @@ fn warn(file: &Path, seconds: i64) {
     } else if days < WARNING_DAYS {
         tracing::warn!(%file, days, "a certificate expires soon; replace the file, no restart is needed");
     }
+}
+
+/// Makes each scrape report when the certificates expire.
+pub(super) fn export_expiry(metrics: &Metrics, certificates: Vec<Arc<Tls>>) {
+    metrics.refresh_with(move |metrics| {
+        metrics.certificates.reset();
+        for (file, expires) in certificates.iter().flat_map(|tls| tls.expiries()) {
+            let file = file.display().to_string();
+            metrics
+                .certificates
+                .with_label_values(&[&file])
+                .set(expires);
+        }
+    });
 }

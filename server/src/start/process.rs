@@ -7,14 +7,16 @@ use std::process::{Command, ExitCode};
 
 use holdfast_net::tls::{Clients, Settings};
 use holdfast_net::url::ListenUrl;
+use holdfast_store::runtime::rlimit;
+use holdfast_store::storage::data_dir::is_quarantined;
+use holdfast_store::version::{ETCD_VERSION, HOLDFAST_VERSION};
 use tokio::runtime::Handle;
 
 use super::{API, CLIENTS, HTTP, METRICS, Running, StartError, notify, quarantine, start};
-use crate::config::{Config, ETCD_VERSION, HOLDFAST_VERSION, Note};
-use crate::data_dir::is_quarantined;
+use crate::config::{Config, Note};
+use crate::logging;
 use crate::resource::KUBECONFIG;
 use crate::signals::Signals;
-use crate::{limits, logging};
 
 /// Runs a node as a process: until a signal, or until it cannot go on.
 pub fn run(config: Config) -> ExitCode {
@@ -29,23 +31,23 @@ pub fn run(config: Config) -> ExitCode {
 
 fn serve(config: Config) -> ExitCode {
     // First of all: threads need address space, too.
-    if let Err(error) = limits::address_space(config.memory.total()) {
-        return fail(&StartError::System(error));
+    if let Err(error) = rlimit::address_space(config.store.memory.total()) {
+        return fail(&error.into());
     }
     let runtime = match tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
     {
         Ok(runtime) => runtime,
-        Err(error) => return fail(&StartError::System(error)),
+        Err(error) => return fail(&error.into()),
     };
     runtime.block_on(async {
         let mut signals = match Signals::new(config.ends_with_stdin) {
             Ok(signals) => signals,
-            Err(error) => return fail(&StartError::System(error)),
+            Err(error) => return fail(&error.into()),
         };
         announce(&config);
-        limits::raise_open_files();
+        rlimit::raise_open_files();
         let banner = banner(&config);
         let settings = config.clone();
         let started = tokio::select! {
@@ -60,12 +62,12 @@ fn serve(config: Config) -> ExitCode {
         let running = match started.map_err(io::Error::other) {
             Ok(Ok(running)) => running,
             Ok(Err(error)) if error.is_quarantine() => {
-                return quarantine::stay(&settings, &logging::chain(&error), &mut signals).await;
+                return quarantine::stay(&settings, &holdfast_store::types::error_chain(&error), &mut signals).await;
             }
             // This member was quarantined while it was starting: another member found out why.
-            Ok(Err(_)) if is_quarantined(&settings.data_dir) => return begin_anew(),
+            Ok(Err(_)) if is_quarantined(&settings.store.data_dir) => return begin_anew(),
             Ok(Err(error)) => return fail(&error),
-            Err(error) => return fail(&StartError::System(error)),
+            Err(error) => return fail(&error.into()),
         };
         tracing::info!("ready to serve client requests");
         for bound in running.bound(CLIENTS) {
@@ -113,7 +115,7 @@ fn serve(config: Config) -> ExitCode {
             // Its state is not written any more: that cannot be trusted. Everything acknowledged is in the log.
             Err(reason) => {
                 tracing::error!(target: logging::FATAL, reason, "the node cannot go on");
-                if is_quarantined(&settings.data_dir) {
+                if is_quarantined(&settings.store.data_dir) {
                     return begin_anew();
                 }
                 // Its threads may still be working, also in the database, so nothing is closed under them.
@@ -146,7 +148,7 @@ async fn stop(running: Running, signals: &mut Signals) -> ExitCode {
     tokio::select! {
         stopped = stopped => {
             if let Err(error) = stopped {
-                tracing::error!(error = logging::chain(&error), "the stop failed");
+                tracing::error!(error = holdfast_store::types::error_chain(&error), "the stop failed");
                 return ExitCode::FAILURE;
             }
             tracing::info!("stopped");
@@ -165,7 +167,7 @@ async fn stop(running: Running, signals: &mut Signals) -> ExitCode {
 
 /// Ends a start that failed, with a line for machines and, at a terminal, one for people.
 fn fail(error: &StartError) -> ExitCode {
-    let text = logging::chain(error);
+    let text = holdfast_store::types::error_chain(error);
     tracing::error!(target: logging::FATAL, error = text, "cannot start");
     if io::stderr().is_terminal() {
         logging::flush();
@@ -185,10 +187,10 @@ fn announce(config: &Config) {
     tracing::info!(
         holdfast_version = HOLDFAST_VERSION,
         etcd_version = ETCD_VERSION,
-        name = config.name,
-        data_dir = %config.data_dir.display(),
+        name = config.store.name,
+        data_dir = %config.store.data_dir.display(),
         listen_client_urls = list(&config.listen_client_urls),
-        advertise_client_urls = config.advertise_client_urls.join(","),
+        advertise_client_urls = config.store.advertise_client_urls.join(","),
         client_shards = config.client_shards,
         "starting"
     );
@@ -227,7 +229,7 @@ fn announce(config: &Config) {
 
 /// What to type next, for somebody who has just started a node by hand.
 fn banner(config: &Config) -> impl FnOnce(SocketAddr) -> String + use<> {
-    let data_dir = config.data_dir.display().to_string();
+    let data_dir = config.store.data_dir.display().to_string();
     let kubectl = config.listen_api_urls.first().map(|url| {
         let how = if url.is_secure() {
             format!("--kubeconfig {data_dir}/{KUBECONFIG}")

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_etcd::service::error::NOT_FOR_LEARNER;
+use holdfast_etcd::service::{Status, codec};
 use holdfast_net::body::Body;
 use holdfast_net::listener;
 use holdfast_net::listener::{Arriving, Listeners, Peer, Serve};
@@ -16,9 +18,6 @@ use tonic::Code;
 
 use super::{bind, certificates, notify};
 use crate::config::Config;
-use crate::etcd::error::NOT_FOR_LEARNER;
-use crate::etcd::{Status, codec};
-use crate::logging;
 use crate::signals::Signals;
 
 /// How often the reason is logged again.
@@ -73,7 +72,7 @@ pub(super) async fn stay(config: &Config, reason: &str, signals: &mut Signals) -
         (&config.listen_client_urls, &config.client_tls),
         (&config.listen_client_http_urls, &config.client_tls),
         (&config.listen_metrics_urls, &config.client_tls),
-        (&config.listen_peer_urls, &config.peer_tls),
+        (&config.store.listen_peer_urls, &config.store.peer_tls),
     ];
     let mut listeners = Vec::new();
     // If one port is taken, the others still tell the reason.
@@ -92,7 +91,10 @@ pub(super) async fn stay(config: &Config, reason: &str, signals: &mut Signals) -
         });
         match listening {
             Ok(listening) => listeners.push(listening),
-            Err(error) => tracing::warn!(error = logging::chain(&error), "cannot listen"),
+            Err(error) => tracing::warn!(
+                error = holdfast_store::types::error_chain(&error),
+                "cannot listen"
+            ),
         }
     }
     notify::tell("READY=1\nSTATUS=quarantined");

@@ -8,21 +8,21 @@ use crate::config::Config;
 pub(super) fn advice(config: &Config, member: &Path) -> String {
     let own = quoted(&member.join("snap/db").to_string_lossy());
     let mut new = "--data-dir NEW".to_owned();
-    if config.wal_dir.is_some() {
+    if config.store.wal_dir.is_some() {
         new.push_str(" --wal-dir NEW-WAL");
     }
-    let members = config.initial_cluster.iter();
+    let members = config.store.initial_cluster.iter();
     let members: Vec<_> = members.map(|(name, url)| format!("{name}={url}")).collect();
     let flags = [
-        ("name", config.name.clone()),
+        ("name", config.store.name.clone()),
         ("initial-cluster", members.join(",")),
         (
             "initial-cluster-token",
-            config.initial_cluster_token.clone(),
+            config.store.initial_cluster_token.clone(),
         ),
         (
             "initial-advertise-peer-urls",
-            config.initial_advertise_peer_urls.join(","),
+            config.store.initial_advertise_peer_urls.join(","),
         ),
     ];
     let flags: String = flags
@@ -37,9 +37,10 @@ pub(super) fn advice(config: &Config, member: &Path) -> String {
     };
     // Members that were restored from different files would differ.
     let steps = if config
+        .store
         .initial_cluster
         .iter()
-        .any(|(name, _)| *name != config.name)
+        .any(|(name, _)| *name != config.store.name)
     {
         format!(
             "To copy the data, stop the clients, and then all members with SIGTERM. All members need the same file: copy {own} \

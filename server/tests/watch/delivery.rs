@@ -9,9 +9,9 @@ use bytes::Bytes;
 use holdfast_net::shard::Shards;
 use holdfast_proto::etcd::etcdserverpb::WatchCreateRequest;
 use holdfast_proto::etcd::etcdserverpb::watch_request::RequestUnion;
-use holdfast_server::exec::{Exec, SystemClock, Threads};
-use holdfast_server::watch::{Hub, Identity, Options};
 use holdfast_state::ChangeSet;
+use holdfast_store::runtime::{Exec, SystemClock, Threads};
+use holdfast_store::watch::{Hub, Identity, Options};
 use http_body_util::BodyExt;
 
 use super::world::{Answer, Inbound, World, answer};

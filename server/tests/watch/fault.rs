@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use holdfast_proto::etcd::etcdserverpb::WatchCreateRequest;
-use holdfast_server::watch::Options;
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::engine::{Batch, Family, StateEngine, Visitor};
 use holdfast_state::{ChangeSet, StoreError};
+use holdfast_store::watch::Options;
 use parking_lot::Mutex;
 
 use super::world::{Client, World};

@@ -2,7 +2,7 @@
 //! `docs/jepsen.md`.
 
 use holdfast_proto::etcd::etcdserverpb::{WatchCreateRequest, WatchResponse};
-use holdfast_server::watch::Options;
+use holdfast_store::watch::Options;
 
 use super::world::{Client, Edit, World};
 

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_proto::etcd::etcdserverpb::{WatchCreateRequest, WatchResponse};
-use holdfast_server::exec::Work;
-use holdfast_server::watch::{KeyRange, Options};
 use holdfast_state::engine::memory::MemoryEngine;
+use holdfast_store::runtime::Work;
+use holdfast_store::watch::{KeyRange, Options};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 

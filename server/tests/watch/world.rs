@@ -8,6 +8,9 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
+use holdfast_etcd::service::Rpc;
+use holdfast_etcd::service::codec::Streamed;
+use holdfast_etcd::service::watch::Call;
 use holdfast_proto::command::command::Op;
 use holdfast_proto::command::{Batch, Command};
 use holdfast_proto::etcd::etcdserverpb::request_op::Request as TxnOp;
@@ -16,17 +19,14 @@ use holdfast_proto::etcd::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest, WatchCancelRequest,
     WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
 };
-use holdfast_server::etcd::Rpc;
-use holdfast_server::etcd::codec::Streamed;
-use holdfast_server::etcd::watch::Call;
-use holdfast_server::exec::{Clock, Work};
-use holdfast_server::login::Caller;
-use holdfast_server::metrics::Metrics;
-use holdfast_server::watch::{CatchUpWorker, Hub, HubWorker, Identity, Options};
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::{
     BATCH_FORMAT, ChangeSet, Entry, FEATURE_LEVEL, LogId, Machine, Payload, StateEngine,
 };
+use holdfast_store::auth::Caller;
+use holdfast_store::metrics::Metrics;
+use holdfast_store::runtime::{Clock, Work};
+use holdfast_store::watch::{CatchUpWorker, Hub, HubWorker, Identity, Options};
 use http_body::{Body, Frame};
 use parking_lot::Mutex;
 use prost::Message;
@@ -284,8 +284,9 @@ pub(crate) type Answer = Streamed<Call<Inbound>>;
 
 /// Opens a stream of the hub.
 pub(crate) fn answer(inbound: Inbound, hub: &Hub) -> Answer {
-    static METRICS: LazyLock<Metrics> = LazyLock::new(|| Metrics::new(false));
-    let method = METRICS.grpc(Rpc::Watch);
+    static METHODS: LazyLock<Vec<holdfast_etcd::metrics::GrpcMethod>> =
+        LazyLock::new(|| holdfast_etcd::metrics::methods(&Metrics::new().registrar(), false));
+    let method = &METHODS[Rpc::Watch as usize];
     let call = Call::new(inbound, hub, Caller::Node, method.clone());
     Streamed::new(call, method.begin().into_owned())
 }

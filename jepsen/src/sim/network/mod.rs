@@ -29,8 +29,8 @@ use holdfast_proto::peer::{
     HelloRequest, LeasesReply, LeasesRequest, ReadIndexReply, ReadIndexRequest, SnapshotReply,
     SnapshotRequest, TransferLeaderReply, TransferLeaderRequest, VoteReply, VoteRequest,
 };
-use holdfast_server::peer::greeting::Greeter;
-use holdfast_server::peer::{Answers, Inbound, LinkError, Peer, Requests, Transport};
+use holdfast_store::transport::handshake::Greeter;
+use holdfast_store::transport::{Answers, Inbound, LinkError, Peer, Requests, Transport};
 use openraft_rt::{AsyncRuntime, Instant, Watch, WatchReceiver, WatchSender};
 use parking_lot::Mutex;
 use rand::RngExt;

@@ -13,7 +13,7 @@ use holdfast_proto::peer::{
     SnapshotRequest, TransferLeaderReply, TransferLeaderRequest, VoteReply, VoteRequest,
     snapshot_reply,
 };
-use holdfast_server::peer::{Answers, LinkError, Peer, Requests};
+use holdfast_store::transport::{Answers, LinkError, Peer, Requests};
 use parking_lot::Mutex;
 
 /// What a member may not forget.

@@ -7,11 +7,11 @@ use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read as _, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 
+use holdfast_store::storage::data_dir;
 use serde::{Deserialize, Serialize};
 
 use super::Failure;
 use crate::config::DevOptions;
-use crate::data_dir;
 
 /// The file's name.
 const MARKER: &str = "holdfast-dev.json";

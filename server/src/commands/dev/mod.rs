@@ -18,13 +18,14 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use holdfast_net::dialer::Dialer;
 use holdfast_net::tls::Tls;
+use holdfast_store::version::HOLDFAST_VERSION;
 use rustix::process::Signal;
 
 use self::folder::Folder;
 use self::keys::Keys;
 use self::process::Process;
 use self::screen::Screen;
-use crate::config::{Config, DevOptions, DevRestartOptions, HOLDFAST_VERSION};
+use crate::config::{Config, DevOptions, DevRestartOptions};
 use crate::resource::Pki;
 use crate::signals::Signals;
 use crate::text::{Align, table};

@@ -5,10 +5,11 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use holdfast_store::storage::data_dir;
+
 use super::Failure;
 use super::folder::{self, Plan};
 use crate::config::DevRestartOptions;
-use crate::data_dir;
 
 /// How long the node may take to end and to begin: longer than a node gives its own parts.
 const PATIENCE: Duration = Duration::from_secs(40);

@@ -13,7 +13,6 @@ use serde_json::{Value, json};
 
 use super::{DumpError, add_bytes, member};
 use crate::config::DumpStateOptions;
-use crate::logging;
 
 /// Families in the order of printing: from short to long.
 const ORDER: [Family; 4] = [Family::Meta, Family::Tip, Family::Kv, Family::Log];
@@ -61,11 +60,17 @@ impl<'a, W: Write> Printer<'a, W> {
                 let fields = self.summary_fields(&summary);
                 self.told("summary", fields)?;
             }
-            Err(error) => self.damage("summary", json!({"what": logging::chain(&error)}))?,
+            Err(error) => self.damage(
+                "summary",
+                json!({"what": holdfast_store::types::error_chain(&error)}),
+            )?,
         }
         match dump::live_keys(self.engine) {
             Ok(count) => self.told("live keys", json!({ "count": count }))?,
-            Err(error) => self.damage("live keys", json!({"what": logging::chain(&error)}))?,
+            Err(error) => self.damage(
+                "live keys",
+                json!({"what": holdfast_store::types::error_chain(&error)}),
+            )?,
         }
         for family in ORDER {
             let (bytes, items) = self.engine.size_of(family);
@@ -122,7 +127,7 @@ impl<'a, W: Write> Printer<'a, W> {
         let read = dump::items(self.engine, family, &wanted, &mut |item| {
             output = match &item {
                 Item::Damaged { key, value, error } => {
-                    let mut fields = json!({ "what": logging::chain(error) });
+                    let mut fields = json!({ "what": holdfast_store::types::error_chain(error) });
                     add_bytes(&mut fields, "stored_key", key);
                     fields["stored_value_hex"] = hex(value).into();
                     self.damage(schema::name(family), fields)
@@ -138,7 +143,7 @@ impl<'a, W: Write> Printer<'a, W> {
         output?;
         if let Err(error) = read {
             // Where the engine cannot read, it does not know how to continue either.
-            let fields = json!({ "what": logging::chain(&error), "rest": "the rest of this family was not read" });
+            let fields = json!({ "what": holdfast_store::types::error_chain(&error), "rest": "the rest of this family was not read" });
             self.damage(schema::name(family), fields)?;
         }
         Ok(())

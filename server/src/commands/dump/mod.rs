@@ -21,11 +21,11 @@ use holdfast_state::fs::{RealFs, WalFs};
 use holdfast_state::wal::LogError;
 use holdfast_state::wal::dump::{Content, EntryKind, Item};
 use holdfast_state::{LogId, Membership, Vote};
+use holdfast_store::storage::data_dir;
 use prost::Message as _;
 use serde_json::{Value, json};
 
 use crate::config::DumpOptions;
-use crate::data_dir;
 
 /// Prints a log to standard output. Fails if it cannot be read or is damaged.
 pub fn run(options: &DumpOptions) -> ExitCode {

@@ -5,8 +5,9 @@
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 
+use holdfast_store::storage::data_dir;
+
 use crate::config::DumpStateOptions;
-use crate::data_dir;
 
 /// Prints a database to standard output. Fails if it cannot be read, is damaged or in use.
 pub fn run(options: &DumpStateOptions) -> ExitCode {
@@ -24,7 +25,6 @@ fn print(options: &DumpStateOptions) -> Result<(), String> {
 
     use super::DumpError;
     use super::items::Printer;
-    use crate::logging;
 
     data_dir::existing_wal(&options.data_dir, None).map_err(|error| error.to_string())?;
     if let Some(holder) = data_dir::holder(&options.data_dir) {
@@ -39,7 +39,7 @@ fn print(options: &DumpStateOptions) -> Result<(), String> {
         format!(
             "cannot read the database in {}: {}",
             folder.display(),
-            logging::chain(&error)
+            holdfast_store::types::error_chain(&error)
         )
     })?;
     let mut output = io::BufWriter::new(io::stdout().lock());

@@ -31,10 +31,10 @@ use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
+use holdfast_store::storage::data_dir::{DataDirError, Recovering};
+
 use self::survey::{Survey, Verdict};
 use crate::config::RecoverOptions;
-use crate::data_dir::{DataDirError, Recovering};
-use crate::logging;
 
 /// What went wrong; the text is for whoever ran the command.
 type Failure = Box<dyn std::error::Error + Send + Sync>;
@@ -47,7 +47,7 @@ pub fn run(options: &RecoverOptions) -> ExitCode {
             let _ = writeln!(
                 io::stderr(),
                 "holdfast recover: {}",
-                logging::chain(&*error)
+                holdfast_store::types::error_chain(&*error)
             );
             ExitCode::FAILURE
         }

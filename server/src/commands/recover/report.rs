@@ -5,9 +5,9 @@ use std::path::Path;
 
 use holdfast_proto::etcd::etcdserverpb::Member;
 use holdfast_state::LogId;
+use holdfast_store::storage::data_dir::Recovering;
 
 use super::survey::{Survey, Work};
-use crate::data_dir::Recovering;
 use crate::text::{Align, table};
 
 /// Printed if the member needs no others.

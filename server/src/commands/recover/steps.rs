@@ -12,13 +12,13 @@ use holdfast_proto::command::{Batch, Command, MemberChange};
 use holdfast_state::fs::RealFs;
 use holdfast_state::wal::{Log, LogOptions, Worker};
 use holdfast_state::{BATCH_FORMAT, Entry, LogId, Membership, Payload, Vote};
+use holdfast_store::bootstrap::ids;
+use holdfast_store::storage::data_dir::Recovering;
 use parking_lot::Mutex;
 use prost::Message as _;
 
 use super::Failure;
 use super::survey::{Survey, Work};
-use crate::data_dir::Recovering;
-use crate::identity;
 
 /// The steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,7 +72,7 @@ pub(super) fn take(
         Step::Begin => {
             let former = folder.identity();
             let cluster =
-                identity::recovered_cluster_id(former.cluster_id, former.member_id, now.as_nanos());
+                ids::recovered_cluster_id(former.cluster_id, former.member_id, now.as_nanos());
             folder.begin(cluster)?;
         }
         Step::ForgetPeers => folder.forget_peers()?,

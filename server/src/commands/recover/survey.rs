@@ -7,11 +7,11 @@ use holdfast_proto::etcd::etcdserverpb::Member;
 use holdfast_state::fs::{RealFs, WalFs};
 use holdfast_state::wal::dump::{Content, EntryKind};
 use holdfast_state::{LogId, Members, Membership, SnapshotName, Vote};
+use holdfast_store::raft::agreement::Agreement;
+use holdfast_store::raft::{StartError, agreement};
+use holdfast_store::storage::data_dir::{Identity, Recovering};
 
 use super::Failure;
-use crate::data_dir::{Identity, Recovering};
-use crate::raft::StartError;
-use crate::raft::agreement::{self, Agreement};
 
 /// What the folder of a survivor holds.
 #[derive(Debug)]
@@ -224,7 +224,7 @@ impl Database {
             })
         };
         read().map_err(|error: holdfast_state::StoreError| {
-            let error = crate::logging::chain(&error);
+            let error = holdfast_store::types::error_chain(&error);
             format!("cannot read the database in {}: {error}", path.display()).into()
         })
     }

@@ -17,13 +17,13 @@ use holdfast_state::wal::{Log, LogOptions};
 use holdfast_state::{
     BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Machine, Membership, Options, Payload, Vote,
 };
+use holdfast_store::storage::data_dir::{DataDir, Identity};
+use holdfast_store::storage::peer_progress;
 use prost::Message as _;
 
 use super::steps::{End, ORDER, Step, take};
 use super::survey::{Survey, Verdict, Work};
 use super::*;
-use crate::data_dir::{DataDir, Identity};
-use crate::peer::memory;
 
 const OWN: u64 = 1;
 const CLUSTER: u64 = 7;
@@ -66,7 +66,7 @@ fn member(path: &Path, entries: &[Entry], applied: usize, committed: usize) {
     let mut machine = Machine::open(Arc::new(engine), Options::default()).unwrap();
     machine.apply(&entries[..applied]).unwrap();
     machine.flush().unwrap();
-    std::fs::write(folder.member().join(memory::FILE), "{}").unwrap();
+    std::fs::write(folder.member().join(peer_progress::FILE), "{}").unwrap();
 }
 
 fn commands(ops: Vec<Op>) -> Payload {
@@ -170,7 +170,7 @@ fn is_recovered(path: &Path, before: &[Entry]) -> u64 {
     assert_eq!(ids, [OWN]);
     assert!(survey.members.is_removed(2) && survey.members.is_removed(3));
     assert_eq!(survey.uncommitted(), 0);
-    assert!(!path.join("member").join(memory::FILE).exists());
+    assert!(!path.join("member").join(peer_progress::FILE).exists());
 
     let folder = opened(path).unwrap();
     assert_eq!(folder.log_cluster_id(), CLUSTER);

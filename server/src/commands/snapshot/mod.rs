@@ -1,6 +1,5 @@
 //! `holdfast snapshot`: checks snapshot files, makes data folders of them, and saves them from a running member.
 
-mod file;
 mod restore;
 mod save;
 mod status;
@@ -9,8 +8,10 @@ use std::io::{self, Write as _};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use holdfast_store::backup::{self, Failure, file};
+
 use crate::config::SnapshotCommand;
-use crate::logging;
+use crate::text::human;
 
 /// How often long work reports its progress.
 const SAY_EVERY: Duration = Duration::from_secs(2);
@@ -29,14 +30,11 @@ pub fn run(command: &SnapshotCommand) -> ExitCode {
     match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            say(&logging::chain(&*error));
+            say(&holdfast_store::types::error_chain(&*error));
             ExitCode::FAILURE
         }
     }
 }
-
-/// What went wrong; the text is for whoever ran the command.
-type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// A line on standard error, which may be closed.
 fn say(text: &str) {
@@ -60,5 +58,27 @@ impl Progress {
             self.last = Instant::now();
             say(&text());
         }
+    }
+}
+
+/// Returns a callback that prints notes immediately and progress at intervals.
+fn reporter() -> impl FnMut(backup::Progress<'_>) {
+    let mut progress = Progress::new();
+    move |event| match event {
+        backup::Progress::Verifying { bytes, total } => {
+            progress.tell(|| format!("checking the digest: {} of {}", human(bytes), human(total)))
+        }
+        backup::Progress::Importing {
+            versions,
+            bytes,
+            total,
+        } => progress.tell(|| {
+            format!(
+                "imported {versions} versions, {} of {}",
+                human(bytes),
+                human(total)
+            )
+        }),
+        backup::Progress::Note(note) => say(note),
     }
 }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
+use holdfast_etcd::service::codec;
 use holdfast_net::dialer;
 use holdfast_net::dialer::{Connector as _, Dialer};
 use holdfast_net::tls::{Settings, Tls};
@@ -19,7 +20,6 @@ use prost::Message as _;
 
 use super::{Failure, Progress, file, say};
 use crate::commands::explain;
-use crate::etcd::codec;
 use crate::text::human;
 
 /// How long the connection may take.
@@ -74,7 +74,7 @@ pub(super) fn run(path: &Path, endpoint: &str, tls: Option<&Settings>) -> Result
 /// Makes the file durable, and checks the digest at its end.
 fn check(part: &Path, out: &File) -> Result<(), Failure> {
     out.sync_all()?;
-    file::digest(part, &file::open(part)?, false).map(drop)
+    file::digest(part, &file::open(part)?, false, &mut super::reporter()).map(drop)
 }
 
 /// Writes all blobs one after the other. Returns the version of the server.

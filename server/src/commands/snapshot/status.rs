@@ -18,7 +18,7 @@ const TITLES: [&str; 5] = ["HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", "VERS
 pub(super) fn run(path: &Path, format: StatusFormat) -> Result<(), Failure> {
     let file = file::open(path)?;
     if file::has_digest(file.metadata()?.len()) {
-        file::digest(path, &file, false)?;
+        file::digest(path, &file, false, &mut super::reporter())?;
     }
     let shown = path.display();
     let failed = |error| format!("{shown}: {error}");

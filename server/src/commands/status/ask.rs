@@ -5,6 +5,7 @@ use std::io;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use holdfast_etcd::service::error;
 use holdfast_net::dialer;
 use holdfast_net::dialer::{Channel, Connection, Dialer};
 use holdfast_proto::etcd::etcdserverpb::cluster_client::ClusterClient;
@@ -16,7 +17,6 @@ use holdfast_state::auth::Denial;
 use tonic::{Code, Response, Status};
 
 use crate::commands::explain;
-use crate::etcd::error;
 
 /// Why there is no answer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

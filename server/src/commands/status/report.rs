@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use holdfast_etcd::service::maintenance::told_in;
 use holdfast_proto::etcd::etcdserverpb::{Member, StatusResponse};
 use serde_json::{Value, json};
 
 use super::ask::{Silence, bare};
-use crate::etcd::maintenance::told_in;
 use crate::text::{Align, human, table};
 
 /// One endpoint and its answer.

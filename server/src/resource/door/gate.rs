@@ -183,10 +183,7 @@ impl Api {
         } else {
             Action::default()
         };
-        self.registry
-            .node
-            .metrics()
-            .api_request(&action, code.as_str(), took);
+        self.metrics.api_request(&action, code.as_str(), took);
         if took >= self.options.slow_request {
             tracing::warn!(
                 verb = %asked.verb,

@@ -14,6 +14,8 @@ use holdfast_machinery::scheme::kind::Kind;
 use holdfast_net::body::Body;
 use holdfast_net::listener::{Arriving, Broken};
 use holdfast_net::offload::Wanted;
+use holdfast_store::metrics;
+use holdfast_store::types::CallError;
 use http::{HeaderValue, Response, StatusCode};
 use http_body_util::{BodyExt, LengthLimitError, Limited, StreamBody};
 use tokio::runtime::Handle;
@@ -28,8 +30,6 @@ use super::reply::{self, Reply};
 use super::request::path::{Path, Target};
 use super::request::{Request, negotiate, options};
 use super::{Api, error, face, meta, strategy};
-use crate::metrics;
-use crate::node::CallError;
 
 /// The longest body that is read.
 const MAX_BODY: usize = 3 * 1024 * 1024;

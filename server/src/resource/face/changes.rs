@@ -8,6 +8,7 @@ use holdfast_machinery::json::{Text, Value, json};
 use holdfast_net::body::Body;
 use holdfast_proto::etcd::mvccpb::event::EventType;
 use holdfast_proto::etcd::mvccpb::{Event, KeyValue};
+use holdfast_store::watch::{Create, KeyRange, Listener, Told};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderValue, Response};
 use http_body_util::StreamBody;
@@ -23,7 +24,6 @@ use crate::resource::live::Catalogue;
 use crate::resource::objects::Registry;
 use crate::resource::request::path::Query;
 use crate::resource::{Api, meta};
-use crate::watch::{Create, KeyRange, Listener, Told};
 
 /// How many pieces may wait for a slow client. Then its watcher waits, too, and the hub keeps only so much for it.
 const WAITING: usize = 16;

@@ -6,10 +6,10 @@ use holdfast_machinery::apiextensions::in_place;
 use holdfast_machinery::json::{Value, json};
 use holdfast_machinery::meta::status::{Reason, Status};
 use holdfast_state::Version;
+use holdfast_store::auth::registry_guard::SIGNING_KEY;
 
 use super::Viewer;
 use super::keys::{ALL, Owner};
-use crate::api_marker::SIGNING_KEY;
 use crate::resource::objects::stored;
 use crate::resource::request::path::Query;
 use crate::resource::{Api, error, meta, strategy};

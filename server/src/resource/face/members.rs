@@ -6,13 +6,14 @@ use futures_util::future::{join, join_all};
 use holdfast_machinery::json::{Value, json};
 use holdfast_net::dialer::Dialer;
 use holdfast_proto::etcd::etcdserverpb::{Member, StatusResponse};
+use holdfast_store::raft::node::Node;
+use holdfast_store::types::{PeerStatus, SeenByLeader};
+use holdfast_store::version::ETCD_VERSION;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::commands::status::ask::{Endpoint, Silence};
 use crate::commands::status::role;
-use crate::config::ETCD_VERSION;
-use crate::node::{Node, PeerStatus, SeenByLeader};
 use crate::resource::Api;
 
 /// How long another member may take to answer.
@@ -71,7 +72,7 @@ async fn ask_all(node: &Node, dialer: &Dialer) -> Value {
         "term": own.term,
         "revision": view.revision,
         "compacted": view.compact_revision.max(0),
-        "version": crate::config::HOLDFAST_VERSION,
+        "version": holdfast_store::version::HOLDFAST_VERSION,
         "members": told,
     })
 }

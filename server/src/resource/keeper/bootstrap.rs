@@ -5,11 +5,11 @@ use holdfast_machinery::meta::status::{Reason, Status};
 use holdfast_machinery::scheme::kind::Kinds;
 use holdfast_machinery::scheme::schema::Schemas;
 use holdfast_machinery::serializer::decode::{Media, decode};
+use holdfast_store::auth::registry_guard::SIGNING_KEY;
 
 use super::graph::Head;
 use super::reached::keep;
 use super::roles;
-use crate::api_marker::SIGNING_KEY;
 use crate::resource::objects::Change;
 use crate::resource::{Api, error, meta};
 

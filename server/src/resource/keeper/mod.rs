@@ -22,13 +22,13 @@ use futures_util::FutureExt as _;
 use holdfast_machinery::meta::status::Status;
 use holdfast_proto::etcd::mvccpb::Event;
 use holdfast_proto::etcd::mvccpb::event::EventType;
+use holdfast_store::watch::{Create, KeyRange, Listener, Told};
 use tokio::time::Instant;
 
 use self::graph::{Graph, Head, Task};
 use self::queue::Queue;
 use crate::resource::objects::end_of_prefix;
 use crate::resource::{Api, strategy};
-use crate::watch::{Create, KeyRange, Listener, Told};
 
 /// Where all objects are.
 const OBJECTS: &str = "/registry/";

@@ -9,10 +9,10 @@ use holdfast_machinery::json::{Value, json};
 use holdfast_machinery::scheme::kind::Kinds;
 use holdfast_machinery::{discovery, openapi};
 use holdfast_net::body::Body;
+use holdfast_store::version::HOLDFAST_VERSION;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, EXPIRES, IF_NONE_MATCH, LOCATION, VARY};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 
-use crate::config::HOLDFAST_VERSION;
 use crate::resource::objects::stored;
 use crate::resource::reply;
 use crate::resource::request::negotiate;

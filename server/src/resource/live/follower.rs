@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use holdfast_machinery::meta::status::{Reason, Status};
 use holdfast_proto::etcd::mvccpb::event::EventType;
+use holdfast_store::watch::{Create, KeyRange, Listener, Told};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::resource::objects::{Registry, end_of_prefix};
-use crate::watch::{Create, KeyRange, Listener, Told};
 
 /// How often a request asks again how far the follower is, and how long it waits.
 const ASK: Duration = Duration::from_millis(50);

@@ -18,10 +18,11 @@ use holdfast_proto::etcd::etcdserverpb::{
     Compare, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
 use holdfast_state::{Answer, Reader, Record, View};
+use holdfast_store::auth::registry_guard;
+use holdfast_store::raft::node::{Call, Node};
+use holdfast_store::types::CallError;
 use prost::Message as _;
 
-use crate::api_marker;
-use crate::node::{Call, CallError, Node};
 use crate::resource::error;
 use crate::resource::objects::leases::Leases;
 use crate::resource::objects::stored::Stored;
@@ -197,10 +198,10 @@ impl Registry {
             .reader()
             .view()
             .index
-            .revisions(api_marker::KEY.as_bytes())
+            .revisions(registry_guard::KEY.as_bytes())
             .is_none()
         {
-            change.put(api_marker::KEY, Bytes::from_static(b"{}"), 0);
+            change.put(registry_guard::KEY, Bytes::from_static(b"{}"), 0);
         }
         let request = TxnRequest {
             compare: change.compares,

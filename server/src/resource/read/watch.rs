@@ -16,6 +16,7 @@ use holdfast_net::body::Body;
 use holdfast_proto::etcd::mvccpb::Event;
 use holdfast_proto::etcd::mvccpb::event::EventType;
 use holdfast_state::Record;
+use holdfast_store::watch::{Create, End, KeyRange, Listener, Told};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderValue, Response};
 use http_body_util::StreamBody;
@@ -35,7 +36,6 @@ use crate::resource::reply::binary::{self, Encoder};
 use crate::resource::request::Request;
 use crate::resource::request::negotiate::Form;
 use crate::resource::{Api, error, read, strategy};
-use crate::watch::{Create, End, KeyRange, Listener, Told};
 
 /// The time between two bookmarks.
 const BOOKMARK: Duration = Duration::from_secs(60);

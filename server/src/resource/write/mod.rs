@@ -224,7 +224,7 @@ impl Api {
         let budget = webhook
             .as_ref()
             .map_or(&self.decode_budget, |webhook| &webhook.decode_budget);
-        let peak = &self.registry.node.metrics().api_decoded_peak_bytes;
+        let peak = &self.metrics.api_decoded_peak_bytes;
         budget.acquire(bytes, peak).await
     }
 

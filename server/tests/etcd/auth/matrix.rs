@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_etcd::service::Rpc;
 use holdfast_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
 use holdfast_proto::etcd::etcdserverpb::request_op::Request as Operation;
 use holdfast_proto::etcd::etcdserverpb::watch_request::RequestUnion;
@@ -20,7 +21,6 @@ use holdfast_proto::etcd::v3electionpb::{
     CampaignRequest, LeaderKey, LeaderRequest, ProclaimRequest, ResignRequest,
 };
 use holdfast_proto::etcd::v3lockpb::{LockRequest, UnlockRequest};
-use holdfast_server::etcd::Rpc;
 use holdfast_testkit::Node;
 use holdfast_testkit::real::{self, Etcd};
 use http::{HeaderMap, Request};

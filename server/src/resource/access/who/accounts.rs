@@ -9,11 +9,11 @@ use holdfast_machinery::json::Value;
 use holdfast_machinery::meta::status::Status;
 use holdfast_machinery::printers::seconds;
 use holdfast_net::jwt::{PrivateKey, PublicKey, Token};
+use holdfast_store::auth::registry_guard::SIGNING_KEY;
 use parking_lot::Mutex;
 
 use super::bootstrap::entry;
 use super::{Digest, Known, LEEWAY, Proof, Settings, audiences, digest_of, in_time, read};
-use crate::api_marker::SIGNING_KEY;
 use crate::resource::access::related::rest_on;
 use crate::resource::{Api, error, meta};
 

@@ -17,6 +17,7 @@ use holdfast_machinery::scheme::kind::Kind;
 use holdfast_proto::etcd::mvccpb::Event;
 use holdfast_proto::etcd::mvccpb::event::EventType;
 use holdfast_state::{Record, View};
+use holdfast_store::watch::{Create, KeyRange, Listener, Told};
 use parking_lot::Mutex;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::sync::{Notify, broadcast, watch};
@@ -28,7 +29,6 @@ use self::nodes::Nodes;
 use crate::resource::objects::glance::Fields;
 use crate::resource::objects::{Registry, end_of_prefix};
 use crate::resource::strategy;
-use crate::watch::{Create, KeyRange, Listener, Told};
 
 /// How many batches a client may be behind. One that watches the pods of a node gets fewer, and there are many of them.
 const KEPT: usize = 512;

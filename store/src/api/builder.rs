@@ -1,0 +1,294 @@
+//! Configures and starts a member.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use holdfast_net::tls::{Clients, Identity, Settings};
+use holdfast_net::url::{ListenUrl, check_peer};
+
+use super::store::run_blocking;
+use super::{Error, ErrorKind, Store};
+use crate::backup::{Progress, restore};
+use crate::bootstrap::{Config, MemoryBudget, PreparedMember, StartError};
+use crate::runtime::rlimit;
+use crate::storage::compactor::Retention;
+
+const MIN_ELECTION_TIMEOUT: Duration = Duration::from_millis(50);
+/// The same limit as etcd's.
+const MAX_ELECTION_TIMEOUT: Duration = Duration::from_secs(50);
+const MAX_REQUEST_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// The configuration of a member. [`Store::builder`] creates one.
+///
+/// Either [`Builder::data_dir`] or [`Builder::in_memory`] is required. Without [`Builder::cluster`], the member forms
+/// a cluster of one and opens no port.
+#[derive(Clone, Debug, Default)]
+#[must_use]
+pub struct Builder {
+    config: Config,
+    listen_url: Option<String>,
+    request_timeout: Option<Duration>,
+    memory_budget: Option<u64>,
+}
+
+impl Builder {
+    /// Sets the member's name, which must be unique in the cluster. The default is `default`.
+    pub fn name(mut self, name: impl Into<String>) -> Self {
+        self.config.name = name.into();
+        self
+    }
+
+    /// Sets the data directory. It is created if it does not exist, and locked while the member runs.
+    pub fn data_dir(mut self, path: impl Into<PathBuf>) -> Self {
+        self.config.data_dir = path.into();
+        self
+    }
+
+    /// Keeps all data in memory, where it is lost at shutdown. This is meant for tests.
+    pub fn in_memory(mut self) -> Self {
+        self.config.is_in_memory = true;
+        self
+    }
+
+    /// Sets the initial members as pairs of name and peer URL, such as `("n1", "https://10.0.0.1:2380")`.
+    ///
+    /// The list includes this member, and must be the same on all members of a new cluster. After the first start, the
+    /// membership in the data directory takes precedence, and only this member's own URL is used.
+    pub fn cluster<N: Into<String>, U: Into<String>>(
+        mut self,
+        members: impl IntoIterator<Item = (N, U)>,
+    ) -> Self {
+        let members = members
+            .into_iter()
+            .map(|(name, url)| (name.into(), url.into()));
+        self.config.initial_cluster = members.collect();
+        self
+    }
+
+    /// Joins an existing cluster instead of forming a new one.
+    ///
+    /// First call [`Store::add_member`] or [`Store::add_learner`] on a running member. [`Builder::cluster`] must list
+    /// this member and at least one running member.
+    pub fn join(mut self) -> Self {
+        self.config.is_joining = true;
+        self
+    }
+
+    /// Sets the URL to bind the peer port to, such as `https://0.0.0.0:2380`.
+    ///
+    /// The default is this member's URL in [`Builder::cluster`], whose host must then be an IP address or `localhost`.
+    pub fn listen_peer_url(mut self, url: impl Into<String>) -> Self {
+        self.listen_url = Some(url.into());
+        self
+    }
+
+    /// Enables mutual TLS between peers, from PEM files. All peer URLs must then use `https`.
+    ///
+    /// The certificate must be signed by the CA, allow both server and client authentication, and name the host of
+    /// this member's peer URL. The files are reloaded when they change.
+    pub fn peer_tls(
+        mut self,
+        certificate: impl Into<PathBuf>,
+        key: impl Into<PathBuf>,
+        ca: impl Into<PathBuf>,
+    ) -> Self {
+        self.config.peer_tls = Some(Settings {
+            identity: Some(Identity {
+                certificate: certificate.into(),
+                key: key.into(),
+            }),
+            authorities: Some(ca.into()),
+            clients: Clients::Required,
+            is_between_members: true,
+            ..Settings::default()
+        });
+        self
+    }
+
+    /// Sets how long a follower waits for the leader before it starts an election. The default is one second.
+    pub fn election_timeout(mut self, timeout: Duration) -> Self {
+        self.config.election_timeout = timeout;
+        self.config.heartbeat_interval = timeout / 10;
+        self
+    }
+
+    /// Sets the timeout of each request. The default is five seconds plus two election timeouts, and at least seven.
+    pub fn request_timeout(mut self, timeout: Duration) -> Self {
+        self.request_timeout = Some(timeout);
+        self
+    }
+
+    /// Compacts history automatically once it is older than `retention`.
+    ///
+    /// By default, history is kept until [`Store::compact`] is called.
+    pub fn auto_compaction(mut self, retention: Duration) -> Self {
+        self.config.auto_compaction = Some(Retention::Time(retention));
+        self
+    }
+
+    /// Sets the database size in bytes at which writes start to fail with [`ErrorKind::NoSpace`]. The default is 2 GiB.
+    ///
+    /// [`Store::reclaim_space`] describes how to recover.
+    pub fn quota(mut self, bytes: u64) -> Self {
+        self.config.quota_backend_bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
+        self
+    }
+
+    /// Sets the approximate memory for the index and the caches, in bytes. The default is 512 MiB, the minimum 64 MiB.
+    pub fn memory_budget(mut self, bytes: u64) -> Self {
+        self.memory_budget = Some(bytes);
+        self
+    }
+
+    /// Starts the member, and waits until the cluster has a leader and this member has caught up with it.
+    ///
+    /// That needs a majority of the members, so members in one process must be started concurrently. There is no
+    /// timeout. Dropping the future cancels the start in the background.
+    pub async fn start(self) -> Result<Store, Error> {
+        let config = self.validate()?;
+        let cancel = CancelOnDrop(Arc::default());
+        let cancelled = cancel.0.clone();
+        let start = move || {
+            PreparedMember::open(config, rlimit::open_files()?)?
+                .start(cancelled)
+                .map(Store::new)
+        };
+        run_blocking(start).await?.map_err(|error| {
+            let kind = match error {
+                StartError::Config(_) | StartError::NoPeerPort => ErrorKind::InvalidArgument,
+                StartError::Join(_) => ErrorKind::FailedPrecondition,
+                _ => ErrorKind::Io,
+            };
+            Error::new(kind, error)
+        })
+    }
+
+    /// Creates the data directory from a snapshot file. Call [`Builder::start`] afterwards.
+    ///
+    /// The directory must be empty or missing. The result is a new cluster, so restore every member from the same file.
+    pub async fn restore(self, snapshot: impl AsRef<Path>) -> Result<Self, Error> {
+        let (config, snapshot) = (self.clone().validate()?, snapshot.as_ref().to_owned());
+        if config.is_in_memory || config.is_joining {
+            return Err(Error::invalid(
+                "restore() cannot be combined with in_memory() or join()",
+            ));
+        }
+        let restore = move || {
+            restore::restore(
+                &snapshot,
+                &config,
+                restore::Options::default(),
+                &mut |progress| {
+                    if let Progress::Note(note) = progress {
+                        tracing::info!("{note}");
+                    }
+                },
+            )
+        };
+        run_blocking(restore)
+            .await?
+            .map_err(|error| Error::new(ErrorKind::Io, error))?;
+        Ok(self)
+    }
+
+    fn validate(self) -> Result<Config, Error> {
+        let mut config = self.config;
+        let require = |condition: bool, message: &str| {
+            condition
+                .then_some(())
+                .ok_or_else(|| Error::invalid(message))
+        };
+        require(
+            config.is_in_memory == config.data_dir.as_os_str().is_empty(),
+            "set exactly one of data_dir() and in_memory()",
+        )?;
+        require(!config.name.is_empty(), "the name must not be empty")?;
+        require(
+            (MIN_ELECTION_TIMEOUT..=MAX_ELECTION_TIMEOUT).contains(&config.election_timeout),
+            "the election timeout must be between 50 ms and 50 s",
+        )?;
+        require(config.quota_backend_bytes > 0, "the quota must be positive")?;
+        require(
+            !matches!(config.auto_compaction, Some(Retention::Time(time)) if time < Duration::from_secs(1)),
+            "the retention must be at least one second",
+        )?;
+        config.request_timeout = self
+            .request_timeout
+            .unwrap_or_else(|| Config::default_request_timeout(config.election_timeout));
+        require(
+            !config.request_timeout.is_zero() && config.request_timeout <= MAX_REQUEST_TIMEOUT,
+            "the request timeout must be positive and at most a day",
+        )?;
+        if let Some(bytes) = self.memory_budget {
+            config.memory = MemoryBudget::split(bytes)
+                .ok_or_else(|| Error::invalid("the memory budget must be at least 64 MiB"))?;
+        }
+        if config.initial_cluster.is_empty() {
+            let has_peer_options =
+                config.is_joining || config.peer_tls.is_some() || self.listen_url.is_some();
+            require(
+                !has_peer_options,
+                "join(), peer_tls() and listen_peer_url() need cluster()",
+            )?;
+        } else {
+            configure_peers(&mut config, self.listen_url)?;
+        }
+        Ok(config)
+    }
+}
+
+/// Validates the member list, and derives this member's URLs from it.
+fn configure_peers(config: &mut Config, listen_url: Option<String>) -> Result<(), Error> {
+    let (mut names, mut urls) = (BTreeSet::new(), BTreeSet::new());
+    for (name, url) in &config.initial_cluster {
+        check_peer(url).map_err(|reason| {
+            Error::invalid(format!("the peer URL of {name:?} is invalid: {reason}"))
+        })?;
+        if !names.insert(name) || !urls.insert(url) {
+            return Err(Error::invalid(format!(
+                "cluster() has a duplicate name or URL: {name}={url}"
+            )));
+        }
+    }
+    let own = config
+        .initial_cluster
+        .iter()
+        .find(|(name, _)| *name == config.name);
+    let Some((_, own_url)) = own else {
+        return Err(Error::invalid(format!(
+            "cluster() does not list this member's name {:?}",
+            config.name
+        )));
+    };
+    let listen_url = listen_url.as_ref().unwrap_or(own_url);
+    let has_tls = config.peer_tls.is_some();
+    if let Some(url) = urls
+        .into_iter()
+        .chain([listen_url])
+        .find(|url| url.starts_with("https:") != has_tls)
+    {
+        return Err(Error::invalid(format!(
+            "{url}: peer URLs must use https if peer_tls() is set, and http otherwise"
+        )));
+    }
+    let listen_url = ListenUrl::parse_tcp(listen_url).map_err(|reason| {
+        Error::invalid(format!(
+            "cannot listen on {listen_url}: {reason}; set listen_peer_url()"
+        ))
+    })?;
+    config.listen_peer_urls = vec![listen_url];
+    config.initial_advertise_peer_urls = vec![own_url.clone()];
+    Ok(())
+}
+
+/// Cancels a start whose future is dropped.
+struct CancelOnDrop(Arc<AtomicBool>);
+
+impl Drop for CancelOnDrop {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,118 @@
+//! Exports the state of a running member as a snapshot file.
+
+use std::fs::File;
+use std::io::{self, BufWriter, Read as _, Seek as _, Write as _};
+use std::path::Path;
+
+use holdfast_proto::etcd::etcdserverpb::Member;
+use holdfast_state::backup::export::{self, ExportError, Exported};
+use serde_json::json;
+use sha2::{Digest as _, Sha256};
+
+use super::Failure;
+use crate::bootstrap::MemberHandle;
+
+/// Memory for sorting the state; the rest is sorted on disk.
+const SORT_BYTES: usize = 64 << 20;
+
+/// Disk space that a snapshot leaves to the node: more than writes need to be accepted (`disk_space.rs`).
+const RESERVE: u64 = 512 << 20;
+
+/// The storage and cluster version that the file claims. etcd 3.6 refuses any newer one, and then data could not go back to
+/// it. 3.7 takes this one, too: the form of the file is the same.
+const CLAIMED_VERSION: &str = "3.6.0";
+
+/// Writes a snapshot with its checksum to `path`, atomically and durably. Returns its revision.
+pub(crate) fn save(handle: &MemberHandle, path: &Path) -> Result<i64, Failure> {
+    let failed = |error: io::Error| format!("cannot write {}: {error}", path.display());
+    let directory = path
+        .parent()
+        .filter(|parent| !parent.as_os_str().is_empty())
+        .unwrap_or(Path::new("."));
+    let mut file = tempfile::NamedTempFile::new_in(directory).map_err(failed)?;
+    let exported = export(handle, file.as_file_mut(), directory, || Ok(()))?;
+    append_checksum(file.as_file_mut()).map_err(failed)?;
+    file.persist(path).map_err(|error| failed(error.error))?;
+    File::open(directory)
+        .and_then(|directory| directory.sync_all())
+        .map_err(failed)?;
+    Ok(exported.revision)
+}
+
+fn append_checksum(file: &mut File) -> io::Result<()> {
+    let (mut digest, mut buffer) = (Sha256::new(), vec![0; 1 << 20]);
+    file.rewind()?;
+    loop {
+        match file.read(&mut buffer)? {
+            0 => break,
+            length => digest.update(&buffer[..length]),
+        }
+    }
+    file.write_all(&digest.finalize())?;
+    file.sync_all()
+}
+
+/// Writes the database, without a checksum, to `out`. This blocks.
+///
+/// `folder` holds a temporary file, and the export fails if its volume runs low on space. `check_cancelled` is called
+/// periodically, and its error aborts the export.
+pub fn export(
+    handle: &MemberHandle,
+    out: &mut File,
+    folder: &Path,
+    check_cancelled: impl Fn() -> Result<(), String>,
+) -> Result<Exported, ExportError> {
+    let node = &handle.node;
+    let members = handle.members();
+    let removed = node.reader().view().members.removed().collect();
+    let options = export::Options {
+        storage_version: CLAIMED_VERSION.to_owned(),
+        cluster_version: CLAIMED_VERSION.to_owned(),
+        members: members.iter().map(attributes).collect(),
+        learners: members
+            .iter()
+            .filter(|member| member.is_learner)
+            .map(|member| member.id)
+            .collect(),
+        removed,
+        sort_bytes: SORT_BYTES,
+    };
+    let mut go_on = || {
+        check_cancelled()?;
+        let space = rustix::fs::statvfs(folder).map_err(|error| error.to_string())?;
+        let free = space.f_bavail.saturating_mul(space.f_frsize);
+        if free < RESERVE {
+            return Err(format!(
+                "{} has only {free} bytes of free disk space left, and the node needs them; free as much space as \
+                 the database takes",
+                folder.display()
+            ));
+        }
+        Ok(())
+    };
+    go_on().map_err(ExportError::Stopped)?;
+    let temporary = tempfile::tempfile_in(folder)?;
+    let out = BufWriter::with_capacity(1 << 20, out);
+    let (mut out, exported) = export::export(node.reader(), out, &temporary, &options, &mut go_on)?;
+    out.flush()?;
+    Ok(exported)
+}
+
+/// A member as etcd stores it.
+fn attributes(member: &Member) -> (u64, String) {
+    let mut attributes = json!({
+        "id": member.id,
+        "peerURLs": member.peer_urls,
+    });
+    // Empty fields are left out.
+    if member.is_learner {
+        attributes["isLearner"] = true.into();
+    }
+    if !member.name.is_empty() {
+        attributes["name"] = member.name.clone().into();
+    }
+    if !member.client_urls.is_empty() {
+        attributes["clientURLs"] = member.client_urls.clone().into();
+    }
+    (member.id, attributes.to_string())
+}

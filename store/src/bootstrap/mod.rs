@@ -1,0 +1,538 @@
+//! Starts a member from its configuration, and shuts it down.
+//!
+//! Startup has two phases. [`PreparedMember::open`] binds the peer port and locks the data directory.
+//! [`PreparedMember::start`] recovers the state, starts Raft and waits for a leader.
+
+mod cluster;
+mod config;
+mod error;
+mod gauges;
+pub mod ids;
+pub mod publish;
+mod storage;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::{Duration, Instant};
+
+use holdfast_net::dialer::Dialer;
+use holdfast_net::listener::Socket;
+use holdfast_net::tls::Tls;
+use holdfast_net::url::ListenUrl;
+use holdfast_proto::etcd::etcdserverpb::Member;
+use holdfast_state::engine::memory::MemoryEngine;
+use holdfast_state::wal::{Log, LogOptions};
+use holdfast_state::{Machine, StateEngine, StoreError};
+
+use self::cluster::Peers;
+pub use self::cluster::{Founding, bootstrap};
+pub use self::config::{Config, MemoryBudget};
+pub use self::error::StartError;
+use self::storage::Home;
+use crate::metrics::Metrics;
+use crate::raft::node::Node;
+use crate::raft::{self, RaftThread};
+use crate::runtime::rlimit::OpenFiles;
+use crate::runtime::{Clock, Exec, SystemClock, Threads};
+use crate::storage::data_dir::Identity;
+use crate::storage::databases::Databases;
+use crate::storage::disk_monitor::{self, DiskSpace};
+use crate::storage::fsync_latency::SyncPace;
+use crate::storage::instrumented::{self, AnyOpen, Closed, TimedEngine};
+use crate::storage::quota::Quota;
+use crate::storage::scrub::{self, Scrub};
+use crate::storage::write_gate::Admission;
+use crate::watch;
+
+/// How long shutdown waits for the last reader of the database. All data is on disk by then.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A member whose peer port is bound and whose data directory is locked, but which is not running yet.
+pub struct PreparedMember {
+    config: Config,
+    started_at: Instant,
+    files: OpenFiles,
+    peer_sockets: Vec<Socket>,
+    peer_tls: Option<Arc<Tls>>,
+    initial_members: Vec<Member>,
+    home: Home,
+}
+
+impl PreparedMember {
+    /// Binds the peer port, then opens or creates the data directory. This blocks.
+    pub fn open(config: Config, files: OpenFiles) -> Result<Self, StartError> {
+        let started_at = Instant::now();
+        // Bind first, so that a port conflict leaves no data directory behind.
+        let peer_sockets = bind(&config.listen_peer_urls)?;
+        let peer_tls = config
+            .peer_tls
+            .clone()
+            .map(Tls::open)
+            .transpose()
+            .map_err(StartError::Tls)?;
+        let dialer = Dialer::new(peer_tls.clone());
+        let mut founding = None;
+        let home = Home::open(&config, || {
+            let found = if config.is_joining {
+                cluster::join(&config, &dialer, true, cluster::JOIN_PATIENCE)?
+            } else {
+                bootstrap(&config)?
+            };
+            let identity = found.identity;
+            founding = Some(found);
+            Ok(identity)
+        })?;
+        // A member that has data may not have applied the member table yet.
+        let founding = founding.or_else(|| {
+            let found = if config.is_joining {
+                // The other members may be waiting for this one, so query them only once.
+                cluster::join(&config, &dialer, false, Duration::ZERO)
+            } else {
+                bootstrap(&config)
+            };
+            found.ok()
+        });
+        Ok(Self {
+            config,
+            started_at,
+            files,
+            peer_sockets,
+            peer_tls,
+            initial_members: founding.map_or_else(Vec::new, |founding| founding.members),
+            home,
+        })
+    }
+
+    /// Starts the member. This blocks until there is a leader and every committed entry is applied, or until
+    /// `cancelled` is set. After an error, no thread of the member is left running.
+    pub fn start(self, cancelled: Arc<AtomicBool>) -> Result<RunningMember, StartError> {
+        let Self {
+            config,
+            started_at,
+            files,
+            peer_sockets,
+            peer_tls,
+            initial_members,
+            home,
+        } = self;
+        let member_id = home.identity.member_id;
+        let metrics = Arc::new(Metrics::new());
+        metrics.set_member(member_id);
+        metrics.quota_bytes.set(config.quota_backend_bytes);
+        let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
+        let exec: Arc<dyn Exec> = Arc::new(Threads::default());
+        let admission = Arc::new(Admission {
+            quota: Quota::new(config.quota_backend_bytes),
+            space: Arc::default(),
+            pace: SyncPace::new(config.election_timeout),
+        });
+        let peers = cluster::peers(
+            &config,
+            &home,
+            initial_members.clone(),
+            (peer_sockets, peer_tls.clone()),
+            &metrics,
+            files,
+        )?;
+        let services = Services {
+            metrics: metrics.clone(),
+            admission: admission.clone(),
+            clock: clock.clone(),
+            exec: exec.clone(),
+        };
+        let (node, raft_thread, log, closed) =
+            start_node(&config, files, &home, peers, services, cancelled)?;
+        let runtime = raft_thread.runtime().clone();
+        let watched = watched_disks(&config, &home, &node, admission.clone(), &log);
+        let mut member = RunningMember {
+            handle: MemberHandle {
+                node: node.clone(),
+                own: Arc::new(Member {
+                    id: member_id,
+                    name: config.name.clone(),
+                    peer_urls: config.initial_advertise_peer_urls.clone(),
+                    client_urls: config.advertise_client_urls.clone(),
+                    is_learner: false,
+                }),
+                config: Arc::new(config),
+            },
+            peer_tls,
+            raft_thread: Some(raft_thread),
+            disk_monitor: None,
+            scrub: None,
+            _lock: DirectoryLock(Some((closed, home))),
+        };
+        // Declared after `member`, so that an early return releases the database before `member` waits for that.
+        let (node, log, metrics) = (node, log, metrics);
+        member.disk_monitor = Some(disk_monitor::Monitor::start(
+            admission.space.clone(),
+            watched,
+        )?);
+        let MemberHandle { config, own, .. } = &member.handle;
+        gauges::keep_current(&metrics, &node, log.clone(), config);
+        if config.scrub_rate > 0 {
+            let owner = node.clone();
+            let on_corruption = Box::new(move |reason| owner.stop_for(reason));
+            let (scrub, closer) = Scrub::new(
+                node.engine().clone(),
+                log,
+                metrics,
+                clock,
+                config.scrub_rate,
+                on_corruption,
+            );
+            exec.start("scrub", Box::new(scrub));
+            member.scrub = Some(closer);
+        }
+        let status = node.status();
+        tracing::info!(
+            took_ms = millis(started_at),
+            applied_index = status.applied_index,
+            term = status.term,
+            revision = node.reader().view().revision,
+            "recovered everything that was committed"
+        );
+        cluster::publish(
+            &node,
+            initial_members,
+            own,
+            config.request_timeout,
+            &runtime,
+        );
+        Ok(member)
+    }
+}
+
+/// A cloneable handle to a running member. The database stays open as long as a handle exists.
+#[derive(Clone)]
+pub struct MemberHandle {
+    /// Proposals, reads and watches.
+    pub node: Node,
+    /// The member's configuration.
+    pub config: Arc<Config>,
+    /// The member's own entry in the member list, as configured.
+    pub own: Arc<Member>,
+}
+
+impl MemberHandle {
+    /// Returns the members of the cluster. While the member table is empty, that is only this one.
+    pub fn members(&self) -> Vec<Member> {
+        let members = self.node.reader().view().members.clone();
+        if members.is_empty() {
+            return vec![Member::clone(&self.own)];
+        }
+        members.list()
+    }
+
+    /// Returns a directory for temporary files, on the same volume as the data.
+    pub fn temp_dir(&self) -> PathBuf {
+        if self.config.is_in_memory {
+            std::env::temp_dir()
+        } else {
+            self.config.data_dir.join("member")
+        }
+    }
+}
+
+/// Owns the threads and the data directory of a running member.
+///
+/// Dropping it stops the threads, waits until the database is closed, and then unlocks the directory.
+pub struct RunningMember {
+    handle: MemberHandle,
+    peer_tls: Option<Arc<Tls>>,
+    raft_thread: Option<RaftThread>,
+    disk_monitor: Option<disk_monitor::Monitor>,
+    scrub: Option<scrub::Closer>,
+    /// The last field, so that it is dropped after `handle`.
+    _lock: DirectoryLock,
+}
+
+impl RunningMember {
+    /// Returns the handle for requests.
+    pub fn handle(&self) -> &MemberHandle {
+        &self.handle
+    }
+
+    /// Returns the certificates that are used between peers.
+    pub fn peer_tls(&self) -> Option<&Arc<Tls>> {
+        self.peer_tls.as_ref()
+    }
+
+    /// Transfers leadership, fails pending requests, flushes the state and joins all threads. This blocks.
+    pub fn stop(&mut self) {
+        let Some(raft_thread) = self.raft_thread.take() else {
+            return;
+        };
+        let node = &self.handle.node;
+        // Otherwise the shutdown would wait for writes that are blocked on a full disk.
+        if let Some(monitor) = self.disk_monitor.take() {
+            monitor.stop();
+        }
+        if let Some(scrub) = self.scrub.take() {
+            scrub.close();
+        }
+        raft_thread.shutdown(node);
+        // The metrics callbacks hold the node, and the node holds the metrics: break the cycle.
+        node.metrics().refresh_no_more();
+    }
+}
+
+impl Drop for RunningMember {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+/// Keeps the data directory locked until the database is closed.
+struct DirectoryLock(Option<(Closed, Home)>);
+
+impl Drop for DirectoryLock {
+    fn drop(&mut self) {
+        let Some((closed, home)) = self.0.take() else {
+            return;
+        };
+        let (unlocked, wait) = std::sync::mpsc::channel::<()>();
+        // The wait happens on its own thread, which keeps the lock if a reader outlives the timeout.
+        let spawned = std::thread::Builder::new()
+            .name("close".to_owned())
+            .spawn(move || {
+                let _ = closed.blocking_recv();
+                drop(home);
+                drop(unlocked);
+            });
+        if spawned.is_err()
+            || wait.recv_timeout(CLOSE_TIMEOUT) == Err(std::sync::mpsc::RecvTimeoutError::Timeout)
+        {
+            tracing::warn!("the database was not closed in time");
+        }
+    }
+}
+
+fn millis(since: Instant) -> u64 {
+    u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Binds addresses. As in etcd, one that is there with both schemes takes connections with and without TLS.
+pub fn bind(urls: &[ListenUrl]) -> Result<Vec<Socket>, StartError> {
+    let mut bound: Vec<(&ListenUrl, Socket)> = Vec::new();
+    for url in urls {
+        let is_same =
+            |other: &ListenUrl| (other.address(), other.path()) == (url.address(), url.path());
+        let place = match bound.iter().position(|(other, _)| is_same(other)) {
+            Some(place) => place,
+            None => {
+                let socket = Socket::bind(url.address(), url.path());
+                let socket = socket.map_err(|source| StartError::Listen {
+                    url: url.to_string(),
+                    source,
+                })?;
+                bound.push((url, socket));
+                bound.len() - 1
+            }
+        };
+        bound[place].1.admit(url.is_secure());
+    }
+    Ok(bound.into_iter().map(|(_, socket)| socket).collect())
+}
+
+/// What a node shares with the rest of the process.
+struct Services {
+    metrics: Arc<Metrics>,
+    admission: Arc<Admission>,
+    clock: Arc<dyn Clock>,
+    exec: Arc<dyn Exec>,
+}
+
+fn start_node(
+    config: &Config,
+    files: OpenFiles,
+    home: &Home,
+    peers: Peers,
+    services: Services,
+    cancelled: Arc<AtomicBool>,
+) -> Result<(Node, RaftThread, Log, Closed), StartError> {
+    let Services {
+        metrics,
+        admission,
+        clock,
+        exec,
+    } = services;
+    let (metrics, admission) = (&metrics, &admission);
+    let Identity {
+        cluster_id,
+        member_id,
+    } = home.identity;
+    let memory = &config.memory;
+    let bytes = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
+
+    let began = Instant::now();
+    let store_error = |source| StartError::Store {
+        folder: home.folder.as_ref().map_or_else(
+            || "memory".to_owned(),
+            |folder| folder.database().display().to_string(),
+        ),
+        source,
+    };
+    let (databases, engine, closed) =
+        open_databases(home, config, files, metrics, &admission.space).map_err(store_error)?;
+    let options = holdfast_state::Options {
+        value_budget_bytes: bytes(memory.values),
+    };
+    let mut machine = Machine::open(engine, options).map_err(store_error)?;
+    machine.answer_only(member_id, home.boot);
+    let members = machine.reader().view().members.clone();
+    if config.listen_peer_urls.is_empty() && members.iter().any(|member| member.id != member_id) {
+        return Err(StartError::NoPeerPort);
+    }
+    tracing::info!(
+        took_ms = millis(began),
+        keys = machine.reader().view().index.len(),
+        applied_index = machine.applied().map_or(0, |id| id.index),
+        cluster_level = machine.level(),
+        "opened the database"
+    );
+
+    let began = Instant::now();
+    let folder = instrumented::timed_log(
+        home.log.clone(),
+        metrics.clone(),
+        admission.clone(),
+        clock.clone(),
+    );
+    let log_options = LogOptions {
+        segment_bytes: home.log_bytes,
+        tail_bytes: bytes(memory.log_tail),
+        ..LogOptions::new(home.log_cluster_id, member_id)
+    };
+    let (log, log_worker, recovered) = Log::open(folder, log_options)?;
+    if let Some(folder) = &home.folder {
+        folder.note_log()?;
+    }
+    if let Some(cut) = recovered.cut {
+        tracing::warn!(
+            file = cut.file,
+            offset = cut.offset,
+            bytes = cut.bytes,
+            what = cut.what,
+            "cut the end of the log that a crash left unfinished; nothing in it was ever acknowledged"
+        );
+    }
+    tracing::info!(
+        took_ms = millis(began),
+        last_index = recovered.last.map_or(0, |id| id.index),
+        "opened the raft log"
+    );
+
+    let term = Arc::new(AtomicU64::new(0));
+    let options = watch::Options {
+        ring_bytes: bytes(memory.ring),
+        message_bytes: config.max_request_bytes + 512 * 1024,
+        progress_interval: config.watch_progress_interval,
+        ..watch::Options::default()
+    };
+    let speaker = watch::Identity {
+        cluster_id,
+        member_id,
+        term: term.clone(),
+    };
+    let (hub, hub_worker, catch_up) =
+        watch::Hub::new(machine.reader(), speaker, options, clock.clone());
+    exec.start("hub", Box::new(hub_worker));
+    exec.start("catch-up", Box::new(catch_up));
+
+    let options = raft::NodeOptions {
+        cluster_id,
+        member_id,
+        boot: home.boot,
+        beginning: peers.beginning,
+        transport: peers.transport,
+        inbound: peers.inbound,
+        greeter: peers.greeter,
+        on_quarantine: home.quarantine(),
+        on_members: Box::new(move |members| {
+            // The table of an old cluster is empty: then the members that were given at the start count.
+            if !members.is_empty() {
+                peers.addresses.set(members.list(), members.removed());
+            }
+        }),
+        term,
+        election_timeout: config.election_timeout,
+        heartbeat: config.heartbeat_interval,
+        flush_log_bytes: home.log_bytes,
+        keep_log_bytes: home.log_bytes,
+        sweep: config.sweep,
+        auto_compaction: config.auto_compaction,
+        compare_every: config.compare_every,
+        machine,
+        log: log.clone(),
+        log_worker,
+        hub,
+        databases: Arc::new(databases),
+        metrics: metrics.clone(),
+        admission: admission.clone(),
+        exec,
+        clock,
+    };
+    let (node, raft_thread) = RaftThread::spawn(options, peers.listen, cancelled)?;
+    Ok((node, raft_thread, log, closed))
+}
+
+/// Describes what the disk monitor checks: free space and the size of the database.
+fn watched_disks(
+    config: &Config,
+    home: &Home,
+    node: &Node,
+    admission: Arc<Admission>,
+    log: &Log,
+) -> disk_monitor::Watched {
+    let engine = node.engine().clone();
+    let folders = home.folder.as_ref();
+    disk_monitor::Watched {
+        folders: folders.map(|folder| (folder.member().to_owned(), folder.wal().to_owned())),
+        log: log.clone(),
+        needs: disk_monitor::Needs {
+            segment: home.log_bytes,
+            memtables: config.memory.memtables,
+        },
+        also: Box::new(move || admission.quota.look(&*engine)),
+    }
+}
+
+/// The node's databases, the current one, and what tells when every database that was ever opened is closed.
+fn open_databases(
+    home: &Home,
+    config: &Config,
+    files: OpenFiles,
+    metrics: &Arc<Metrics>,
+    space: &Arc<DiskSpace>,
+) -> Result<(Databases, Arc<dyn StateEngine>, Closed), StoreError> {
+    use holdfast_state::engine::rocks::{RocksEngine, RocksOptions};
+    let options = RocksOptions {
+        memtable_bytes: usize::try_from(config.memory.memtables).unwrap_or(usize::MAX),
+        block_cache_bytes: usize::try_from(config.memory.block_cache).unwrap_or(usize::MAX),
+        open_files: files.database,
+        ..RocksOptions::default()
+    };
+    let (metrics, space) = (metrics.clone(), space.clone());
+    let (any, closed) = AnyOpen::new();
+    let Some(data_dir) = &home.folder else {
+        let (engine, _) = TimedEngine::new(MemoryEngine::new(), metrics, space, any);
+        let engine: Arc<dyn StateEngine> = Arc::new(engine);
+        return Ok((Databases::default(), engine, closed));
+    };
+    let open = move |folder: &Path| {
+        let engine = RocksEngine::open(folder, &options)?;
+        let (engine, closed) =
+            TimedEngine::new(engine, metrics.clone(), space.clone(), any.clone());
+        Ok((Arc::new(engine) as Arc<dyn StateEngine>, closed))
+    };
+    let (databases, engine) = Databases::open(
+        data_dir.place().clone(),
+        data_dir.database(),
+        // With less than this, writes would be refused.
+        2 * (home.log_bytes + config.memory.memtables),
+        Box::new(open),
+    )?;
+    Ok((databases, engine, closed))
+}

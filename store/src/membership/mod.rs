@@ -1,0 +1,156 @@
+//! Membership changes: adding, promoting, updating and removing members.
+//!
+//! The checks that depend on connectivity are made here. All others are made when the change is applied.
+
+mod reconfigure;
+
+use holdfast_net::url::check_peer;
+use holdfast_proto::command::member_change::{Add, Change, Promote, Remove, Update};
+use holdfast_proto::etcd::etcdserverpb::Member;
+use holdfast_state::Answer;
+
+use self::reconfigure::Seen;
+use crate::bootstrap::{MemberHandle, ids};
+use crate::raft::node::Call;
+use crate::types::CallError;
+
+/// Why a membership change failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MembershipError {
+    /// A peer URL is missing or malformed.
+    #[error("the peer URLs are invalid")]
+    InvalidPeerUrls,
+    /// This member has no peer port, so a new member could not reach it.
+    #[error("this member has no peer port")]
+    NoPeerPort,
+    /// Too few voters have been started to form a quorum after the change.
+    #[error("not enough started members for a quorum after the change")]
+    NotEnoughStarted,
+    /// Too few voters are connected to form a quorum after the change.
+    #[error("not enough connected members for a quorum after the change")]
+    Unhealthy,
+    /// There is no member with this ID.
+    #[error("member not found")]
+    MemberNotFound,
+    /// The learner has not caught up with the leader.
+    #[error("the learner is not in sync with the leader")]
+    LearnerNotReady,
+    /// The proposal failed.
+    #[error(transparent)]
+    Call(#[from] CallError),
+}
+
+/// Adds a member, which is started afterwards and then publishes its name. Returns it and the new member list.
+pub async fn add(
+    handle: &MemberHandle,
+    call: &Call,
+    peer_urls: &[String],
+    is_learner: bool,
+) -> Result<(Member, Vec<Member>), MembershipError> {
+    let mut peer_urls = validate_urls(peer_urls)?;
+    if handle.config.listen_peer_urls.is_empty() {
+        return Err(MembershipError::NoPeerPort);
+    }
+    peer_urls.sort_unstable();
+    if handle.config.is_reconfig_strict {
+        check(handle, |seen| reconfigure::may_add(seen, is_learner)).await?;
+    }
+    let seconds = i64::try_from(handle.node.wall_ms() / 1000).unwrap_or(i64::MAX);
+    let member = Member {
+        // As in etcd, the cluster token is not part of this ID.
+        id: ids::added_member_id(&peer_urls, "", seconds),
+        peer_urls,
+        is_learner,
+        ..Member::default()
+    };
+    let add = Add {
+        member: Some(member.clone()),
+        max_learners: handle.config.max_learners,
+    };
+    Ok((member, propose(handle, call, Change::Add(add)).await?))
+}
+
+/// Removes a member. Returns the new member list.
+pub async fn remove(
+    handle: &MemberHandle,
+    call: &Call,
+    id: u64,
+) -> Result<Vec<Member>, MembershipError> {
+    if handle.config.is_reconfig_strict {
+        check(handle, |seen| reconfigure::may_remove(seen, id)).await?;
+    }
+    propose(handle, call, Change::Remove(Remove { id })).await
+}
+
+/// Replaces the peer URLs of a member. Returns the new member list.
+pub async fn update(
+    handle: &MemberHandle,
+    call: &Call,
+    id: u64,
+    peer_urls: &[String],
+) -> Result<Vec<Member>, MembershipError> {
+    let peer_urls = validate_urls(peer_urls)?;
+    propose(handle, call, Change::Update(Update { id, peer_urls })).await
+}
+
+/// Promotes a learner that has caught up with the leader. Returns the new member list.
+pub async fn promote(
+    handle: &MemberHandle,
+    call: &Call,
+    id: u64,
+) -> Result<Vec<Member>, MembershipError> {
+    check(handle, |seen| {
+        reconfigure::is_learner_ready(seen, id)?;
+        if handle.config.is_reconfig_strict {
+            reconfigure::may_promote(seen)?;
+        }
+        Ok(())
+    })
+    .await?;
+    propose(handle, call, Change::Promote(Promote { id })).await
+}
+
+/// Trims and validates peer URLs.
+fn validate_urls(peer_urls: &[String]) -> Result<Vec<String>, MembershipError> {
+    let peer_urls: Vec<_> = peer_urls.iter().map(|url| url.trim()).collect();
+    if peer_urls.is_empty() || peer_urls.iter().any(|url| check_peer(url).is_err()) {
+        return Err(MembershipError::InvalidPeerUrls);
+    }
+    Ok(peer_urls.into_iter().map(str::to_owned).collect())
+}
+
+/// Checks a change against the leader's view of the cluster, because this member may have lost its own connections.
+async fn check(
+    handle: &MemberHandle,
+    rule: impl FnOnce(&Seen<'_>) -> Result<(), MembershipError>,
+) -> Result<(), MembershipError> {
+    let cluster = handle.node.seen_by_leader().await?;
+    let view = handle.node.reader().view();
+    let seen = Seen {
+        members: &view.members,
+        cluster: &cluster,
+    };
+    rule(&seen).inspect_err(|error| {
+        tracing::warn!(
+            reason = %error,
+            members = ?view.members.list(),
+            ?cluster,
+            "refused a change of members"
+        );
+    })
+}
+
+async fn propose(
+    handle: &MemberHandle,
+    call: &Call,
+    change: Change,
+) -> Result<Vec<Member>, MembershipError> {
+    let description = format!("{change:?}");
+    match handle.node.change_members(call, change).await? {
+        Answer::Members(members) => {
+            tracing::info!(change = description, "changed the members");
+            Ok(members)
+        }
+        _ => Err(CallError::unexpected_response().into()),
+    }
+}

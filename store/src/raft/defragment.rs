@@ -1,0 +1,105 @@
+//! Defragmentation: rewrites the database while the node keeps serving.
+
+use std::time::Instant;
+
+use holdfast_state::engine::REWRITE_STEP;
+use holdfast_state::{StoreError, Sweep};
+
+use super::node::Node;
+use crate::types::error_chain;
+
+/// Why the database was not defragmented.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DefragmentError {
+    /// There is too little free disk space.
+    #[error("the database was not defragmented: {0}")]
+    NoSpace(String),
+    /// The engine failed.
+    #[error("defragmentation failed: {0}")]
+    Failed(String),
+}
+
+impl Node {
+    /// Rewrites the database if the disk has room for one step of that, besides what writes need.
+    pub fn defragment(&self) -> Result<(), DefragmentError> {
+        let (engine, metrics) = (self.engine(), self.metrics());
+        let admission = self.admission();
+        let sizes = || {
+            admission.quota.look(&**engine);
+            admission.quota.size()
+        };
+        let (began, before) = (Instant::now(), sizes());
+        if let Some(reason) = admission.space.lacks_room_for(before.min(REWRITE_STEP)) {
+            tracing::warn!(reason, "did not defragment: too little free disk space");
+            return Err(DefragmentError::NoSpace(reason));
+        }
+        tracing::info!(size_bytes = before, "starting defragment");
+        metrics.defrag_inflight.inc();
+        let result = rewrite(self);
+        metrics.defrag_inflight.dec();
+        metrics
+            .defrag_duration
+            .observe(began.elapsed().as_secs_f64());
+        let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let after = sizes();
+        match result {
+            Ok(()) => {
+                tracing::info!(
+                    before_bytes = before,
+                    after_bytes = after,
+                    took_ms,
+                    "finished defragment"
+                );
+                Ok(())
+            }
+            Err(error) => {
+                let text = error_chain(&error);
+                tracing::warn!(error = text, took_ms, "failed to defragment");
+                if let StoreError::Corrupt { .. } = error {
+                    self.stop_for(format!("the store cannot be read: {text}"));
+                }
+                Err(DefragmentError::Failed(text))
+            }
+        }
+    }
+}
+
+fn rewrite(node: &Node) -> Result<(), StoreError> {
+    // Compacted history may be dropped only when the compaction is durable. So flush first, then rewrite.
+    node.engine().flush()?;
+    Sweep::new(node.reader().clone()).raise_horizon()?;
+    node.engine().compact_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::raft::bare;
+    use crate::storage::disk_monitor::{DiskSpace, Finding, Level};
+    use crate::storage::write_gate::Admission;
+
+    #[test]
+    fn defragmentation_is_refused_without_room_for_one_step() {
+        let run_with = |spare: u64| {
+            let space = DiskSpace::default();
+            let finding = Finding {
+                name: "data",
+                folder: "/data".into(),
+                free: (160 << 20) + spare,
+                needed: 160 << 20,
+                level: Level::Enough,
+            };
+            space.take(vec![finding], false);
+            let (node, _) = bare::node(Admission {
+                space: Arc::new(space),
+                ..Admission::default()
+            });
+            node.defragment()
+        };
+        assert_eq!(run_with(REWRITE_STEP), Ok(()));
+        let reason = "/data has 160 MiB free of 161 MiB needed".to_owned();
+        assert_eq!(run_with(0), Err(DefragmentError::NoSpace(reason)));
+    }
+}

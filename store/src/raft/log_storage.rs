@@ -1,0 +1,298 @@
+//! The store's log as openraft wants it.
+
+use std::fmt::Debug;
+use std::io;
+use std::ops::{Bound, RangeBounds};
+use std::sync::Arc;
+
+use futures_util::{Stream, stream};
+use holdfast_state::wal::Log;
+use holdfast_state::{Entry, mutant};
+use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
+use openraft::type_config::alias::{LogIdOf, VoteOf};
+use openraft::{AsyncRuntime, LogState, OptionalSend};
+use tokio::sync::oneshot;
+
+use super::Core;
+use super::types::{
+    RaftEntry, Types, raft_entry, raft_id, raft_vote, store_entry, store_id, store_vote,
+};
+
+/// Most bytes that one step of a streamed read holds in memory.
+const READ_BYTES: usize = 4 << 20;
+
+/// The log, for writing.
+pub struct LogStorage {
+    log: Log,
+    /// Told when more is synced; absent in openraft's storage suite.
+    core: Option<Arc<Core>>,
+}
+
+/// The log, for reading.
+#[derive(Clone)]
+pub struct LogReader {
+    log: Log,
+}
+
+impl LogStorage {
+    /// openraft's view of `log`.
+    pub fn new(log: Log, core: Option<Arc<Core>>) -> Self {
+        Self { log, core }
+    }
+
+    /// Hands a change to the log and waits until it is on disk.
+    pub(super) async fn durably(
+        &self,
+        change: impl FnOnce(&Log, holdfast_state::wal::Done),
+    ) -> Result<(), io::Error> {
+        let (done, synced) = oneshot::channel();
+        // A closed channel means that openraft gave up waiting; there is nobody to tell.
+        change(&self.log, Box::new(move |result| drop(done.send(result))));
+        synced
+            .await
+            .unwrap_or_else(|_| Err(io::Error::other("the log writer ended")))
+    }
+}
+
+fn damaged(error: holdfast_state::wal::LogError) -> io::Error {
+    io::Error::other(error)
+}
+
+impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogReader {
+    async fn try_get_log_entries<B: RangeBounds<u64> + Clone + Debug + OptionalSend>(
+        &mut self,
+        range: B,
+    ) -> Result<Vec<RaftEntry>, io::Error> {
+        let (start, end) = self.bounds(&range);
+        let entries = self.log.entries(start..end, usize::MAX).map_err(damaged)?;
+        Ok(entries.into_iter().map(raft_entry).collect())
+    }
+
+    async fn entries_stream<B>(
+        &mut self,
+        range: B,
+    ) -> impl Stream<Item = Result<RaftEntry, io::Error>> + OptionalSend
+    where
+        B: RangeBounds<u64> + Clone + Debug + OptionalSend,
+    {
+        let (start, end) = self.bounds(&range);
+        let log = self.log.clone();
+        // A replay after a restart can be long: read it in steps, not into one vector.
+        let chunks = stream::unfold(start, move |next| {
+            let log = log.clone();
+            async move {
+                if next >= end {
+                    return None;
+                }
+                match log.entries(next..end, READ_BYTES) {
+                    Ok(entries) if entries.is_empty() => {
+                        let missing = io::Error::other(format!("log entry {next} is missing"));
+                        Some((vec![Err(missing)], end))
+                    }
+                    Ok(entries) => {
+                        let next = next + entries.len() as u64;
+                        Some((
+                            entries
+                                .into_iter()
+                                .map(|entry| Ok(raft_entry(entry)))
+                                .collect(),
+                            next,
+                        ))
+                    }
+                    Err(error) => Some((vec![Err(damaged(error))], end)),
+                }
+            }
+        });
+        futures_util::StreamExt::flat_map(chunks, stream::iter)
+    }
+
+    async fn read_vote(&mut self) -> Result<Option<VoteOf<Types<R>>>, io::Error> {
+        Ok(self.log.vote().and_then(raft_vote))
+    }
+
+    async fn limited_get_log_entries(
+        &mut self,
+        start: u64,
+        end: u64,
+    ) -> Result<Vec<RaftEntry>, io::Error> {
+        let entries = match self.log.entries(start..end, READ_BYTES) {
+            // Only replication reads here. A task that openraft has replaced or is closing may still ask for entries that
+            // were purged or truncated since. An error would stop this member; without entries it sends a heartbeat.
+            Err(holdfast_state::wal::LogError::Absent { .. }) => Vec::new(),
+            entries => entries.map_err(damaged)?,
+        };
+        Ok(entries.into_iter().map(raft_entry).collect())
+    }
+}
+
+impl LogReader {
+    /// The half-open part of `range` that the log holds.
+    fn bounds<B: RangeBounds<u64>>(&self, range: &B) -> (u64, u64) {
+        let held = self.log.range();
+        let start = match range.start_bound() {
+            Bound::Included(&start) => start,
+            Bound::Excluded(&before) => before + 1,
+            Bound::Unbounded => 0,
+        };
+        let end = match range.end_bound() {
+            Bound::Included(&last) => last + 1,
+            Bound::Excluded(&end) => end,
+            Bound::Unbounded => u64::MAX,
+        };
+        let start = start.max(held.start);
+        (start, end.min(held.end).max(start))
+    }
+}
+
+impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStorage {
+    type LogReader = LogReader;
+
+    async fn get_log_state(&mut self) -> Result<LogState<Types<R>>, io::Error> {
+        let last_purged_log_id = self.log.last_purged().map(raft_id);
+        Ok(LogState {
+            last_purged_log_id,
+            last_log_id: self.log.last().map(raft_id).or(last_purged_log_id),
+        })
+    }
+
+    async fn get_log_reader(&mut self) -> LogReader {
+        LogReader {
+            log: self.log.clone(),
+        }
+    }
+
+    async fn save_vote(&mut self, vote: &VoteOf<Types<R>>) -> Result<(), io::Error> {
+        if mutant::is_on("vote-forgotten") {
+            return Ok(());
+        }
+        let vote = store_vote(vote);
+        self.durably(|log, done| log.save_vote(vote, done)).await
+    }
+
+    async fn save_committed(
+        &mut self,
+        committed: Option<LogIdOf<Types<R>>>,
+    ) -> Result<(), io::Error> {
+        if let Some(committed) = committed {
+            self.log.save_committed(store_id(&committed));
+        }
+        Ok(())
+    }
+
+    async fn read_committed(&mut self) -> Result<Option<LogIdOf<Types<R>>>, io::Error> {
+        Ok(self.log.committed().map(raft_id))
+    }
+
+    async fn append<I>(
+        &mut self,
+        entries: I,
+        callback: IOFlushed<Types<R>>,
+    ) -> Result<(), io::Error>
+    where
+        I: IntoIterator<Item = RaftEntry> + OptionalSend,
+        I::IntoIter: OptionalSend,
+    {
+        let entries: Vec<Entry> = entries.into_iter().map(store_entry).collect();
+        let mut callback = Some(callback);
+        if let Some(early) = callback.take_if(|_| mutant::is_on("ack-before-sync")) {
+            early.io_completed(Ok(()));
+        }
+        let core = self.core.clone();
+        let done = move |result: io::Result<()>| {
+            match (&core, &result) {
+                (Some(core), Ok(())) => core.synced_waker.wake(),
+                (Some(core), Err(error)) => core.stop_for_log(error),
+                (None, _) => {}
+            }
+            if let Some(callback) = callback {
+                callback.io_completed(result);
+            }
+        };
+        self.log.append(entries, Box::new(done));
+        Ok(())
+    }
+
+    async fn truncate_after(&mut self, last: Option<LogIdOf<Types<R>>>) -> Result<(), io::Error> {
+        let last = last.as_ref().map(store_id);
+        // openraft may name an entry at or behind the end: there is nothing to remove then.
+        if last.is_some_and(|last| last.index + 1 >= self.log.range().end) {
+            return Ok(());
+        }
+        let is_applied = |core: &Arc<Core>| {
+            let applied = core.applied().0;
+            applied.is_some_and(|applied| last.is_none_or(|last| last.index < applied.index))
+        };
+        // This should never happen: what leaders send is checked before consensus gets it.
+        if let Some(core) = self.core.as_ref().filter(|core| is_applied(core)) {
+            let reason = "consensus was about to remove an entry that is applied";
+            core.quarantine(reason.to_owned());
+            return Err(io::Error::other(reason));
+        }
+        self.durably(|log, done| log.truncate_after(last, done))
+            .await
+    }
+
+    async fn purge(&mut self, upto: LogIdOf<Types<R>>) -> Result<(), io::Error> {
+        self.durably(|log, done| log.purge(store_id(&upto), done))
+            .await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+    use holdfast_state::fs::SimFs;
+    use holdfast_state::wal::{LogOptions, Worker};
+    use holdfast_state::{LogId, Payload, StoredMembership};
+    use openraft::impls::TokioRuntime;
+    use openraft::type_config::TypeConfigExt as _;
+
+    use super::*;
+    use crate::raft::bare;
+
+    type Config = Types<TokioRuntime>;
+
+    fn entry(index: u64) -> Entry {
+        Entry {
+            id: LogId { term: 1, index },
+            payload: Payload::Commands(vec![7; 100].into()),
+        }
+    }
+
+    fn open() -> (LogStorage, Worker, Arc<Core>) {
+        let (_, core) = bare::node(crate::storage::write_gate::Admission::default());
+        let (log, worker, _) = Log::open(Arc::new(SimFs::new(1)), LogOptions::new(1, 1)).unwrap();
+        (LogStorage::new(log, Some(core.clone())), worker, core)
+    }
+
+    #[test]
+    fn an_entry_is_reported_durable_only_after_its_sync() {
+        let (mut storage, mut worker, _) = open();
+        let (sender, flushed) = Config::oneshot();
+        let callback = IOFlushed::signal(sender);
+        RaftLogStorage::<Config>::append(&mut storage, [raft_entry(entry(0))], callback)
+            .now_or_never()
+            .expect("append does not wait")
+            .unwrap();
+        let mut flushed = std::pin::pin!(flushed);
+        assert!(flushed.as_mut().now_or_never().is_none());
+        worker.run_once();
+        assert_eq!(storage.log.synced_index(), Some(0));
+        assert!(matches!(flushed.now_or_never(), Some(Ok(Ok(())))));
+    }
+
+    #[test]
+    fn an_entry_that_is_applied_is_never_removed() {
+        let (mut storage, mut worker, core) = open();
+        let entries = (0..3).map(entry).collect();
+        storage.log.append(entries, Box::new(Result::unwrap));
+        worker.run_once();
+        core.set_applied(Some(entry(1).id), &StoredMembership::default());
+        RaftLogStorage::<Config>::truncate_after(&mut storage, Some(raft_id(entry(0).id)))
+            .now_or_never()
+            .expect("the refusal does not wait")
+            .unwrap_err();
+        assert_eq!(storage.log.range().end, 3, "the log is unchanged");
+        assert!(core.is_stopping());
+    }
+}
