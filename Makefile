@@ -1,9 +1,9 @@
 # On Debian with a Rust toolchain, each target installs what it needs. Plain cargo works too: docs/contributing.md.
 #   make run            build and start a node; a cluster: make run NODES=3
 #   make test           what CI runs; only formatting and clippy: make lint
-#   make test-long      the slow tests; only some parts: make test-long PARTS="faults mutants"
-#   make explore        tests and faults with new seeds, for MINUTES=60
-#   make jepsen         clusters under faults, as root: make jepsen MINUTES=3 NODES=3
+#   make test-long      the slow tests; a subset: make test-long PARTS="faults mutants"
+#   make explore        tests and fault injection with new seeds, for MINUTES=60
+#   make jepsen         fault injection on real clusters, as root: make jepsen MINUTES=3 NODES=3
 #   make compare-api    compare with the real kube-apiserver; RECORD=1 saves its responses for make test
 #   make control-plane  the real kube-apiserver, controller manager and scheduler on three members
 #   make dist           an optimised, self-contained binary for servers; with profile-guided optimisation: PGO=1
@@ -14,7 +14,7 @@ export HOLDFAST_CACHE ?= $(HOME)/.cache/holdfast
 export PATH := $(HOLDFAST_CACHE)/tools/bin:$(PATH)
 INSTALL := .ci/tools.sh
 SUDO := $(shell [ "$$(id -u)" = 0 ] || echo sudo)
-# The same selection everywhere: another one would enable other features, and rebuild the dependencies.
+# Every target selects the same packages. A different selection would change features and rebuild dependencies.
 ALL := --workspace --locked
 
 .PHONY: $(shell sed -n 's/^\([a-z-]*\):.*/\1/p' Makefile)
@@ -47,7 +47,7 @@ lint: setup
 	cargo clippy $(ALL) --all-targets -- -D warnings
 	cargo clippy $(ALL) --test '*' -- -D warnings
 
-# What users of the libraries get: the store without RocksDB, the client without `kube`.
+# Checks the feature sets that library users get: the store without RocksDB, and the client without `kube`.
 check-features: setup
 	cargo check --locked -p holdfast-testing -p holdfast-client
 
@@ -55,7 +55,7 @@ test-build: setup
 	@$(INSTALL) test etcd kubectl
 	cargo build $(ALL) --bins --examples --test '*'
 
-# The integration tests mostly wait for other processes, so more of them run at a time than there are cores.
+# The integration tests mostly wait for other processes, so they run with two threads per core.
 INTEGRATION := api cluster command_line etcd faults live processes smoke existing_cluster
 test: lint check-features test-build
 	cargo test $(ALL) --no-fail-fast

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Builds target/dist/holdfast: one file to copy to servers, with RocksDB and the C++ library linked in.
+# Builds target/dist/holdfast: a self-contained binary with RocksDB and libstdc++ linked statically.
 #
 # usage: .ci/dist.sh [--pgo]
 set -euo pipefail
 cd "$(dirname "$0")/.."
 binary=target/dist/holdfast
 
-# The linker takes the first libstdc++ that it finds, and this directory has only the static one.
+# The linker uses the first libstdc++ that it finds, and this directory contains only the static one.
 static=$PWD/target/static-libstdc++
 mkdir -p "$static"
 ln -sf "$("${CXX:-g++}" -print-file-name=libstdc++.a)" "$static/"
@@ -17,8 +17,8 @@ echo "The first build compiles RocksDB, and takes about half an hour on two core
 if [ "${1:-}" = --pgo ]; then
   .ci/tools.sh rocksdb etcd kubernetes kwok
   cargo build --profile dist --locked -p holdfast-benches
-  # With --target, RUSTFLAGS do not reach build scripts. The benchmarks kill their servers, so the counters are kept in
-  # a mapped file; value profiling does not work that way.
+  # With --target, RUSTFLAGS do not apply to build scripts. The benchmarks kill their servers, so the PGO counters are
+  # kept in a memory-mapped file. That mode does not support value profiling.
   host=$(rustc --print host-tuple)
   binary=target/$host/dist/holdfast
   profile=$PWD/target/holdfast.profdata

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The tests that are too slow for every change. Runs all parts, or the named ones, and goes on after a failure.
+# Runs the tests that are too slow for every change: all parts, or the named ones. Continues after a failure.
 #
 # usage: make test-long [PARTS="faults mutants"]
 set -euo pipefail
@@ -10,46 +10,46 @@ sudo=$([ "$(id -u)" = 0 ] || echo sudo)
 
 tests() { cargo test --workspace --locked --no-fail-fast "$@"; }
 
-# Real clusters under each kind of fault, with our checkers.
+# Runs real clusters under each type of fault, with our checkers.
 part_faults() {
   tests --test processes -- --ignored partitions::
   target/debug/jepsen suite --binary "$holdfast" --minutes "${MINUTES:-3}" --converge-ms 30000 --seed "${SEED:-15}"
 }
 
-# The same harness on the real etcd: it must pass, and deliberate errors must be found.
+# Control experiments on upstream etcd: the harness must pass it, and must detect injected errors.
 part_controls() { tests --test processes -- --ignored --test-threads=1 cluster::; }
 
-# The traffic and the checkers of etcd's robustness suite.
+# The traffic generators and checkers of etcd's robustness suite.
 part_robustness() {
   .ci/tools.sh robustness
   $sudo target/debug/jepsen robustness --checker "$(command -v robustness)" --binary "$holdfast" --seed "${SEED:-1}"
 }
 
-# The simulation and the fuzzers, with more cases than `make test` has.
+# The simulation and the fuzzers, with more cases than in `make test`.
 part_seeds() {
-  SEEDS=${SEEDS:-500} tests --test simulation -- --include-ignored many_nodes::
+  SEEDS=${SEEDS:-500} tests --test simulation -- --include-ignored multi_node::
   BODIES=200000 tests --test api decoding::
 }
 
 part_browser() {
   .ci/tools.sh browser
-  tests --test api -- --ignored face::
+  tests --test api -- --ignored ui::
 }
 
-# Other people's client libraries.
+# Third-party client libraries.
 part_clients() {
   .ci/tools.sh clients
   tests --test api --test cluster -- --ignored operators:: kube_apiservers_storage
   HOLDFAST_BIN=$holdfast cargo test --locked --manifest-path server/tests/operators/etcd_client/Cargo.toml --target-dir target/etcd-client
 }
 
-# The real kube-apiserver, controller manager and scheduler.
+# Upstream kube-apiserver, kube-controller-manager and kube-scheduler.
 part_control-plane() {
   .ci/tools.sh kubernetes clients
   tests --test api --test cluster -- --ignored control_plane
 }
 
-# etcd's own end-to-end tests. RUN selects some of them.
+# etcd's own end-to-end tests. RUN selects a subset.
 part_etcd-e2e() {
   .ci/tools.sh go
   jepsen/etcd-e2e.sh "$holdfast" "${RUN:-}"
@@ -68,13 +68,14 @@ part_upgrade() {
   tests --test cluster -- --ignored upgrade::
 }
 
-# The crates' documentation and its links.
+# Builds the API documentation and checks its links.
 part_doc() { make --no-print-directory doc; }
 
-# Failpoints that break guarantees on purpose: a test must catch each of them. ONLY selects some of them.
+# Failpoints that deliberately break a guarantee. A test must catch each one. ONLY selects a subset.
 part_mutants() { jepsen/mutants.sh ${ONLY:-}; }
 
-# The binary of `make dist` is self-contained, and works with etcdctl and kubectl, in a cluster and over kills.
+# Checks that the `make dist` binary is self-contained, and works with etcdctl and kubectl, in a cluster, and across
+# kills.
 part_dist() {
   make --no-print-directory dist
   if ldd target/dist/holdfast | grep -E 'rocksdb|stdc\+\+'; then return 1; fi
@@ -89,7 +90,7 @@ summary='' status=0
 for part; do
   echo "=== $part"
   SECONDS=0
-  # Not in a condition, where bash would ignore `set -e`.
+  # Run outside a condition, because bash ignores `set -e` inside one.
   set +e
   (set -e && "part_$part")
   code=$?

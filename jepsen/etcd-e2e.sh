@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs etcd's end-to-end tests (go.etcd.io/etcd/tests/v3/common) with Holdfast as `etcd`, beside the real etcdctl and
+# Runs etcd's end-to-end tests (go.etcd.io/etcd/tests/v3/common) with Holdfast as `etcd`, with the real etcdctl and
 # etcdutl from PATH. Their version is the one in jepsen/robustness/go.mod.
 #
 # usage: jepsen/etcd-e2e.sh BINARY [PATTERN]
@@ -14,7 +14,7 @@ skip='^(TestAuthority|TestVerifyHashKVAfterCompactAndDefrag)$'
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 go mod download go.etcd.io/etcd/tests/v3
-# The tests write into their own folder, and their go.mod points at the other folders of etcd's repository.
+# The tests write into their own directory, and their go.mod points at the other directories of etcd's repository.
 cp -r --no-preserve=mode "$(go list -m -f '{{.Dir}}' go.etcd.io/etcd/tests/v3)" "$work/tests"
 mkdir "$work/bin"
 ln -s "$binary" "$work/bin/etcd"
@@ -29,6 +29,6 @@ E2E_TEST_MINIMAL=true "$work/common.test" --bin-dir "$work/bin" -test.v -test.ti
   -test.run "${2:-.}" 2>&1 | tee "$work/log" | grep --line-buffered -E '^(--- |PASS|FAIL|panic)' || status=$?
 if [ "$status" != 0 ]; then
   cp "$work/log" "$(dirname "$binary")/etcd-e2e.log"
-  echo "the whole output: $(dirname "$binary")/etcd-e2e.log"
+  echo "full output: $(dirname "$binary")/etcd-e2e.log"
 fi
 exit "$status"

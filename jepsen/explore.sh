@@ -1,25 +1,25 @@
 #!/usr/bin/env bash
-# With new seeds each time and until the time is over: all tests, a real Kubernetes control plane whose members are
-# killed, and real faults under our checkers and those of etcd's robustness suite.
-# In the end it shows how to repeat each case that failed, and fails if there is one.
+# Repeats these with new seeds until the time is up: all tests, a real Kubernetes control plane whose members are
+# killed, and fault injection with our checkers and those of etcd's robustness suite.
+# At the end it prints a command to reproduce each failure, and fails if there was one.
 #
 # usage: jepsen/explore.sh MINUTES
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 end=$(($(date +%s) + $1 * 60))
-folder=target/explore
-failed=$folder/failed
-mkdir -p "$folder"
+dir=target/explore
+failed=$dir/failed
+mkdir -p "$dir"
 : >"$failed"
 
 # Finds the cases that failed in the output of `cargo test` or `jepsen suite`, and adds the commands that repeat them. A
-# test that has several seeds prints the bad one last.
-note() {
+# test that has several seeds prints the failing one last.
+record_failures() {
   awk '
-    function tell(command) { print command; told++; here++ }
+    function emit(command) { print command; emitted++; here++ }
     function finish() {
-      if (test != "") tell(seed "cargo test --workspace --locked " target " -- --include-ignored --exact --nocapture " test)
+      if (test != "") emit(seed "cargo test --workspace --locked " target " -- --include-ignored --exact --nocapture " test)
       test = seed = ""
     }
     /^ +Running / {
@@ -33,27 +33,27 @@ note() {
     /^(failures:|test result: .*)$/ { finish() }
     test != "" && match($0, /SEED=[0-9]+/) { seed = substr($0, RSTART, RLENGTH) " " }
     # A process that was killed names no test.
-    /^error: test failed, to rerun pass / && !here { tell("cargo test --workspace --locked " target) }
-    /^once more: / { sub(/^once more: /, ""); tell($0) }
-    END { if (!told) print "(see " FILENAME ")" }
+    /^error: test failed, to rerun pass / && !here { emit("cargo test --workspace --locked " target) }
+    /^to reproduce: / { sub(/^to reproduce: /, ""); emit($0) }
+    END { if (!emitted) print "(see " FILENAME ")" }
   ' "$1" | tee -a "$failed"
 }
 
 finish() {
   [ -s "$failed" ] || exit "$1"
-  printf '\nThese cases failed. Each line repeats one; the output is in %s:\n' "$folder"
+  printf '\nThese cases failed. Each line reproduces one; the output is in %s:\n' "$dir"
   cat "$failed"
   exit 1
 }
 
-# Runs a command and, if it fails, notes what failed, and keeps the output.
+# Runs a command and, if it fails, records the failures and keeps the output.
 try() {
-  local log=$folder/$1.log
+  local log=$dir/$1.log
   shift
-  if "$@" 2>&1 | tee "$log"; then rm "$log"; else note "$log"; fi
+  if "$@" 2>&1 | tee "$log"; then rm "$log"; else record_failures "$log"; fi
 }
 
-# What does not compile would fail again and again.
+# Fail early on compile errors, which would otherwise repeat in every round.
 cargo test --workspace --locked --no-run
 trap 'finish $?' EXIT
 while [ "$(date +%s)" -lt "$end" ]; do

@@ -1,30 +1,30 @@
 #!/usr/bin/env bash
-# Turns on each mutant (see store/src/mutant.rs) in turn. Its test must fail, and for the expected reason.
+# Enables each mutant (see store/src/mutant.rs) in turn. Its test must fail, and for the expected reason.
 #
 # usage: make test-long PARTS=mutants [ONLY="NAME.."]
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-cluster=many_nodes::nothing_promised_is_broken_in_a_cluster
-node=one_node::nothing_promised_is_broken_in_a_thousand_crashes
+cluster=multi_node::cluster_invariants_hold_under_random_faults
+node=single_node::invariants_hold_across_a_thousand_crashes
 watch=random::every_watcher
 
 # name, test target, test, a regular expression for the failure. (Members that forget their votes are quarantined by the others.)
 mutants="
 skip-fsync            simulation $node    was visible before|This part was synced
 purge-before-flush    simulation $node    the log begins after entry
-vote-forgotten        simulation $cluster voted for .* and started again|went back from term|has two leaders|only 0 members of [0-2] accept writes
-ack-before-sync       simulation $cluster acknowledged .* and started again
-leader-restored       simulation $cluster but another member applied|were known before it started
+vote-forgotten        simulation $cluster voted for .* and restarted|went back from term|has two leaders|only 0 members of [0-2] accept writes
+ack-before-sync       simulation $cluster acknowledged .* and restarted
+leader-restored       simulation $cluster but another member applied|were observed before it started
 quorum-loss-unnoticed simulation $cluster a majority is connected, but
-unknown-said-refused  simulation $cluster which no operation asked for
-read-unconfirmed      simulation $cluster was known before
-read-locally          simulation $cluster was known before
-read-before-apply     simulation $cluster was known before
-renewal-unconfirmed   simulation many_nodes::a_leader_that_stood_still said that lease .* lives until
+unknown-said-refused  simulation $cluster which no operation requested
+read-unconfirmed      simulation $cluster was observed before its invocation
+read-locally          simulation $cluster was observed before its invocation
+read-before-apply     simulation $cluster was observed before its invocation
+renewal-unconfirmed   simulation multi_node::paused_leader_confirms_leadership renewed lease .* until
 revision-skipped      watch      $watch   events are missing
-events-repeated       watch      $watch   came twice
-overflow-lost         watch      $watch   events are missing|before all events were told
+events-repeated       watch      $watch   were duplicated
+overflow-lost         watch      $watch   events are missing|before all events were delivered
 "
 
 # Some mutants need a rare combination of faults.

@@ -1,9 +1,8 @@
-//! Compiles the `.proto` files without protoc, and keeps their descriptors.
+//! Compiles the `.proto` files without protoc, and saves their descriptors.
 
-use std::env;
 use std::error::Error;
-use std::fs;
 use std::path::PathBuf;
+use std::{env, fs};
 
 use prost::Message as _;
 
@@ -17,15 +16,15 @@ const FILES: [&str; 6] = [
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
-    for folder in ["etcd", "health", "holdfast"] {
-        println!("cargo:rerun-if-changed={folder}");
+    for dir in ["etcd", "health", "holdfast"] {
+        println!("cargo:rerun-if-changed={dir}");
     }
     let out = PathBuf::from(env::var("OUT_DIR")?);
     let mut descriptors = protox::compile(FILES, ["."])?;
     fs::write(out.join("descriptors.bin"), descriptors.encode_to_vec())?;
 
-    // "URLs" would become `ur_ls` in Rust. Binary messages carry numbers only, so the code may use another
-    // name than the descriptors, which keep upstream's.
+    // "URLs" would become `ur_ls` in Rust. The binary encoding only uses field numbers, so the generated code can use a
+    // different name. The saved descriptors keep upstream's.
     for message in descriptors
         .file
         .iter_mut()
@@ -37,7 +36,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
     tonic_prost_build::configure()
         .bytes(".")
-        // Clients bring their own channel, servers their own listener: only the codec layer of tonic is needed.
+        // Clients and servers provide their own transport, so only tonic's codec layer is needed.
         .build_transport(false)
         .emit_rerun_if_changed(false)
         .include_file("tree.rs")

@@ -1,17 +1,14 @@
-//! The command line: subcommands, value parsers and usage errors.
-
-use std::fmt;
-use std::time::Duration;
+//! Defines the subcommands and dispatches to them.
 
 use anyhow::Result;
-use clap::builder::RangedU64ValueParser;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser};
 
-use crate::load::{self, Work};
-use crate::measures::control_plane::{self, access, objects};
-use crate::measures::{
-    catchup, compare, failover, fanout, isolation, kubernetes, operations, scale,
+use crate::args::{CLUSTER_HEADING, Invocation, OUTPUT_HEADING};
+use crate::load::Workload;
+use crate::scenarios::control_plane::{self, access, objects};
+use crate::scenarios::{
+    catchup, compare, failover, fanout, isolation, kubernetes, load, operations, scale,
 };
 
 /// Benchmarks for etcd v3 clusters and for Holdfast's Kubernetes API
@@ -76,13 +73,13 @@ enum Command {
 /// Parses the command line and runs the subcommand.
 pub(crate) fn run() -> Result<()> {
     let matches = Command::command().get_matches();
-    let invocation = &Invocation::of(&matches);
+    let invocation = &invocation(&matches);
     match &Command::from_arg_matches(&matches)? {
-        Command::Put(args) => operations::main(args, invocation, Work::Put),
-        Command::Get(args) => operations::main(args, invocation, Work::Get),
-        Command::List(args) => operations::main(args, invocation, Work::ListPages),
-        Command::Txn(args) => operations::main(args, invocation, Work::Update),
-        Command::Lease(args) => operations::main(args, invocation, Work::KeepAlive),
+        Command::Put(args) => operations::main(args, invocation, Workload::Put),
+        Command::Get(args) => operations::main(args, invocation, Workload::Get),
+        Command::List(args) => operations::main(args, invocation, Workload::ListPages),
+        Command::Txn(args) => operations::main(args, invocation, Workload::Update),
+        Command::Lease(args) => operations::main(args, invocation, Workload::KeepAlive),
         Command::Load(args) => load::main(args),
         Command::Fanout(args) => fanout::main(args, invocation),
         Command::Kubernetes(args) => kubernetes::main(args, invocation),
@@ -97,84 +94,29 @@ pub(crate) fn run() -> Result<()> {
     }
 }
 
-/// Help headings. Options under these two do not affect the load and may hold secrets, so reports omit them.
-pub(crate) const CLUSTER_HEADING: &str = "Existing cluster";
-pub(crate) const OUTPUT_HEADING: &str = "Output";
-pub(crate) const SERVERS_HEADING: &str = "Local servers";
-
-/// The subcommand and the options that define its load. Reports record it so that `--compare` can detect a mismatch.
-pub(crate) struct Invocation {
-    pub(crate) command: String,
-    pub(crate) options: String,
-}
-
-impl Invocation {
-    fn of(matches: &ArgMatches) -> Invocation {
-        let (name, matches) = matches.subcommand().expect("a subcommand is required");
-        let root = Command::command();
-        let command = root.find_subcommand(name).expect("it was just parsed");
-        let options = command.get_arguments().filter_map(|arg| {
-            let id = arg.get_id().as_str();
-            let heading = arg.get_help_heading();
-            if matches!(heading, Some(CLUSTER_HEADING | OUTPUT_HEADING))
-                || matches.value_source(id)? != ValueSource::CommandLine
-            {
-                return None;
-            }
-            let values = matches.get_raw(id)?.map(|value| value.to_string_lossy());
-            let values = values.collect::<Vec<_>>().join(",");
-            Some(format!("--{}={values}", arg.get_long()?))
-        });
-        let mut options: Vec<_> = options.collect();
-        options.sort_unstable();
-        Invocation {
-            command: name.to_owned(),
-            options: options.join(" "),
+/// Extracts the subcommand and the options that define its load.
+fn invocation(matches: &ArgMatches) -> Invocation {
+    let (name, matches) = matches.subcommand().expect("a subcommand is required");
+    let root = Command::command();
+    let command = root.find_subcommand(name).expect("it was just parsed");
+    let options = command.get_arguments().filter_map(|arg| {
+        let id = arg.get_id().as_str();
+        let heading = arg.get_help_heading();
+        if matches!(heading, Some(CLUSTER_HEADING | OUTPUT_HEADING))
+            || matches.value_source(id)? != ValueSource::CommandLine
+        {
+            return None;
         }
+        let values = matches.get_raw(id)?.map(|value| value.to_string_lossy());
+        let values = values.collect::<Vec<_>>().join(",");
+        Some(format!("--{}={values}", arg.get_long()?))
+    });
+    let mut options: Vec<_> = options.collect();
+    options.sort_unstable();
+    Invocation {
+        command: name.to_owned(),
+        options: options.join(" "),
     }
-}
-
-/// An invalid command line that clap cannot detect. The process exits with status 2.
-#[derive(Debug)]
-pub(crate) struct UsageError(pub(crate) String);
-
-impl fmt::Display for UsageError {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{} (see --help)", self.0)
-    }
-}
-
-impl std::error::Error for UsageError {}
-
-/// Fails with a [`UsageError`] if the condition holds.
-pub(crate) fn reject_if(condition: bool, message: impl Into<String>) -> Result<()> {
-    match condition {
-        true => Err(UsageError(message.into()).into()),
-        false => Ok(()),
-    }
-}
-
-/// Parses an integer that is at least `min`.
-pub(crate) fn at_least<T: TryFrom<u64>>(min: u64) -> RangedU64ValueParser<T> {
-    RangedU64ValueParser::new().range(min..)
-}
-
-/// Parses a finite number that is 0 or more.
-pub(crate) fn non_negative(text: &str) -> Result<f64, &'static str> {
-    let value = text.parse::<f64>().ok();
-    let value = value.filter(|value| value.is_finite() && *value >= 0.0);
-    value.ok_or("expected a number, 0 or more")
-}
-
-/// Parses a finite number above 0.
-pub(crate) fn positive(text: &str) -> Result<f64, &'static str> {
-    let value = non_negative(text).ok().filter(|value| *value > 0.0);
-    value.ok_or("expected a number above 0")
-}
-
-/// Parses a number of seconds, which may have a fraction.
-pub(crate) fn seconds(text: &str) -> Result<Duration, &'static str> {
-    Duration::try_from_secs_f64(non_negative(text)?).map_err(|_| "too long")
 }
 
 #[cfg(test)]
@@ -182,7 +124,7 @@ mod tests {
     use clap::error::ErrorKind::{ArgumentConflict, UnknownArgument, ValueValidation};
     use clap::{ArgMatches, CommandFactory as _};
 
-    use super::{Command, Invocation};
+    use super::{Command, Invocation, invocation};
 
     fn parse(line: &str) -> Result<ArgMatches, clap::Error> {
         let arguments = ["holdfast-bench"].into_iter().chain(line.split(' '));
@@ -197,7 +139,7 @@ mod tests {
     #[test]
     fn reports_record_only_the_options_that_define_the_load() {
         let line = "fanout --watchers 5,7 --user root:secret --json new.json --compare old.json --endpoints a:1 --rate=3";
-        let Invocation { command, options } = Invocation::of(&parse(line).unwrap());
+        let Invocation { command, options } = invocation(&parse(line).unwrap());
         assert_eq!(command, "fanout");
         assert_eq!(options, "--rate=3 --watchers=5,7");
     }

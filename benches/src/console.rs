@@ -1,5 +1,5 @@
-//! Standard output and standard error. Unlike `println!`, writing to a closed pipe does not panic, so a run that is piped
-//! into `head` still deletes its keys.
+//! Standard output and standard error. Unlike `println!`, writing to a closed pipe does not panic, so a run that is
+//! piped into `head` still deletes its keys.
 
 use std::fmt::Display;
 use std::io::{self, ErrorKind, Write as _};
@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result};
 
 use crate::stop;
 
-/// Prints results to standard output. A reader that has left is not an error.
+/// Prints results to standard output. A broken pipe is not an error.
 pub(crate) fn print(text: impl Display) -> Result<()> {
     match writeln!(io::stdout(), "{text}") {
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
@@ -16,7 +16,7 @@ pub(crate) fn print(text: impl Display) -> Result<()> {
     }
 }
 
-/// Prints progress to standard error. If the reader has left, the run stops as it does on Ctrl-C.
+/// Prints progress to standard error. A broken pipe stops the run, like Ctrl-C.
 pub(crate) fn progress(text: impl Display) {
     if writeln!(io::stderr(), "{text}").is_err_and(|error| error.kind() == ErrorKind::BrokenPipe) {
         stop::request(stop::INTERRUPTED);

@@ -33,7 +33,7 @@ impl Histogram {
         self.lock().len()
     }
 
-    /// The summary; all zero if nothing was recorded.
+    /// Returns the summary, which is all zero if nothing was recorded.
     pub(crate) fn latency(&self) -> Latency {
         let histogram = self.lock();
         let quantile = |quantile| histogram.value_at_quantile(quantile) as f64 / 1e3;

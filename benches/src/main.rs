@@ -1,36 +1,37 @@
 //! Benchmarks for etcd v3 clusters and for Holdfast's Kubernetes API.
 //!
-//! `wire` is a low-overhead client, and `load` generates load with it. `measures` has the subcommands. They run against
-//! an existing `cluster` or against `servers` that they start, and write a `report`.
+//! `wire` is a low-overhead client, and `load` generates load with it. `scenarios` implements the subcommands. They run
+//! against an existing `cluster` or against `servers` that they start, and write a `report`.
 #![warn(clippy::print_stderr)]
 
+mod args;
 mod cli;
 mod cluster;
 mod console;
 mod latency;
 mod load;
-mod measures;
 mod process;
 mod report;
+mod scenarios;
 mod servers;
 mod stop;
 mod wire;
 
 use std::process::ExitCode;
 
-use crate::cli::UsageError;
+use crate::args::UsageError;
 use crate::console::note;
 use crate::servers::guard;
 use crate::stop::Stopped;
 
-/// The load generator shares the cores with the server, so it uses the cheapest allocator too.
+/// The load generator shares its cores with the server, so its allocator must be cheap too.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let result = match arguments.split_first() {
-        Some((first, rest)) if first == guard::COMMAND => guard::become_program(rest),
+        Some((first, rest)) if first == guard::COMMAND => guard::exec_guarded(rest),
         _ => cli::run(),
     };
     let Err(error) = result else {

@@ -1,4 +1,4 @@
-//! What a process has used so far, from `/proc`.
+//! Reads the resource usage of processes from `/proc`.
 
 use std::fs;
 
@@ -8,41 +8,42 @@ use serde::{Deserialize, Serialize};
 /// CPU time and memory of a process at one moment.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Usage {
-    /// User and system time since the process began.
+    /// User and system time since the process started.
     pub(crate) cpu_seconds: f64,
     /// Resident memory.
     pub(crate) rss_kib: u64,
-    /// Part of it that is the process's own; the rest are mapped files.
-    pub(crate) rss_own_kib: u64,
-    /// Most resident memory at any time.
+    /// Anonymous resident memory. The remainder is mapped files.
+    #[serde(rename = "rss_own_kib")]
+    pub(crate) rss_anon_kib: u64,
+    /// Peak resident memory.
     pub(crate) peak_rss_kib: u64,
 }
 
 impl Usage {
     /// Reads the usage of a process.
-    pub(crate) fn of(pid: u32) -> Result<Usage> {
+    pub(crate) fn for_pid(pid: u32) -> Result<Usage> {
         Usage::read(&pid.to_string())
     }
 
-    /// Reads the usage of several processes and adds it up; none if there is no process.
-    pub(crate) fn of_all(pids: &[u32]) -> Result<Option<Usage>> {
-        let usages = pids.iter().map(|pid| Usage::of(*pid));
+    /// Returns the summed usage of several processes, or `None` if `pids` is empty.
+    pub(crate) fn for_pids(pids: &[u32]) -> Result<Option<Usage>> {
+        let usages = pids.iter().map(|pid| Usage::for_pid(*pid));
         let usages = usages.collect::<Result<Vec<_>>>()?;
         Ok(usages.into_iter().reduce(Usage::plus))
     }
 
-    /// Peaks are added, too, though they may lie at different moments: the sum is an upper bound.
+    /// Adds two usages. The peaks may have occurred at different times, so their sum is an upper bound.
     fn plus(self, other: Usage) -> Usage {
         Usage {
             cpu_seconds: self.cpu_seconds + other.cpu_seconds,
             rss_kib: self.rss_kib + other.rss_kib,
-            rss_own_kib: self.rss_own_kib + other.rss_own_kib,
+            rss_anon_kib: self.rss_anon_kib + other.rss_anon_kib,
             peak_rss_kib: self.peak_rss_kib + other.peak_rss_kib,
         }
     }
 
     /// Reads the usage of this process.
-    pub(crate) fn of_self() -> Result<Usage> {
+    pub(crate) fn for_self() -> Result<Usage> {
         Usage::read("self")
     }
 
@@ -57,7 +58,8 @@ impl Usage {
     }
 }
 
-/// CPU time of the threads that a process has now. [`Usage`] also counts those that have ended, but only in steps of 10 ms.
+/// Returns the precise CPU time of a process's live threads. [`Usage`] includes exited threads, but has 10 ms
+/// resolution.
 pub(crate) fn exact_cpu_seconds(pid: u32) -> Result<f64> {
     let threads = fs::read_dir(format!("/proc/{pid}/task"))
         .with_context(|| format!("threads of process {pid}"))?;
@@ -68,12 +70,12 @@ pub(crate) fn exact_cpu_seconds(pid: u32) -> Result<f64> {
     let sum: u64 = threads.flatten().filter_map(nanoseconds).sum();
     anyhow::ensure!(
         sum > 0,
-        "this kernel does not tell the CPU time of threads (schedstat)"
+        "this kernel does not report the CPU time of threads (schedstat)"
     );
     Ok(sum as f64 / 1e9)
 }
 
-/// Whether a process stands still after a SIGSTOP.
+/// Returns whether a process is stopped, as after SIGSTOP.
 pub(crate) fn is_stopped(pid: u32) -> Result<bool> {
     let path = format!("/proc/{pid}/stat");
     let stat = fs::read_to_string(&path).with_context(|| format!("reading {path}"))?;
@@ -87,7 +89,7 @@ fn state(stat: &str) -> Option<char> {
 
 /// User and system time.
 fn cpu_ticks(stat: &str) -> Result<u64> {
-    // The second field is the program's name and may hold blanks and brackets.
+    // The second field is the program name, which may contain spaces and parentheses.
     let (_, fields) = stat.rsplit_once(')').context("no name in stat")?;
     let mut fields = fields.split_whitespace().skip(11);
     let mut ticks = || {
@@ -110,7 +112,7 @@ fn parse(stat: &str, status: &str, ticks_per_second: u64) -> Result<Usage> {
     Ok(Usage {
         cpu_seconds: cpu_ticks(stat)? as f64 / ticks_per_second as f64,
         rss_kib: kib("VmRSS"),
-        rss_own_kib: kib("RssAnon"),
+        rss_anon_kib: kib("RssAnon"),
         peak_rss_kib: kib("VmHWM"),
     })
 }
@@ -120,13 +122,13 @@ mod tests {
     use super::{Usage, is_stopped, parse, state};
 
     #[test]
-    fn a_process_name_may_contain_blanks_and_brackets() {
+    fn a_process_name_may_contain_spaces_and_parentheses() {
         let stat = "17 (a ) b) S 1 17 17 0 -1 4194560 1 2 3 4 250 50 0 0 20 0 9 0 1 2 3";
         let status = "Name:\ta\nVmHWM:\t  900 kB\nVmRSS:\t  800 kB\nRssAnon:\t 700 kB\n";
         let usage = parse(stat, status, 100).unwrap();
         assert_eq!(usage.cpu_seconds, 3.0);
         assert_eq!(
-            (usage.rss_kib, usage.rss_own_kib, usage.peak_rss_kib),
+            (usage.rss_kib, usage.rss_anon_kib, usage.peak_rss_kib),
             (800, 700, 900)
         );
     }
@@ -143,21 +145,21 @@ mod tests {
         let usage = Usage {
             cpu_seconds: 1.5,
             rss_kib: 800,
-            rss_own_kib: 700,
+            rss_anon_kib: 700,
             peak_rss_kib: 900,
         };
         let sum = usage.clone().plus(usage);
         assert_eq!(sum.cpu_seconds, 3.0);
         assert_eq!(
-            (sum.rss_kib, sum.rss_own_kib, sum.peak_rss_kib),
+            (sum.rss_kib, sum.rss_anon_kib, sum.peak_rss_kib),
             (1600, 1400, 1800)
         );
-        assert!(Usage::of_all(&[]).unwrap().is_none());
+        assert!(Usage::for_pids(&[]).unwrap().is_none());
     }
 
     #[test]
     fn a_process_that_does_not_exist_is_an_error() {
-        assert!(Usage::of(u32::MAX).is_err());
-        assert!(Usage::of_self().is_ok());
+        assert!(Usage::for_pid(u32::MAX).is_err());
+        assert!(Usage::for_self().is_ok());
     }
 }

@@ -1,4 +1,4 @@
-//! Ends a run early: somebody pressed Ctrl-C, or the cluster suffers.
+//! Aborts a run on Ctrl-C or when the cluster is overloaded.
 
 use std::sync::OnceLock;
 
@@ -6,18 +6,18 @@ use anyhow::Result;
 use tokio::runtime::Builder;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Why runs must end. This process does one thing at a time, so one place is enough.
+/// The reason for stopping. The process runs one benchmark at a time, so a global suffices.
 static REASON: OnceLock<Stopped> = OnceLock::new();
 
-/// A run that was ended before its time.
+/// The error of an aborted run.
 #[derive(Clone, Debug)]
 pub(crate) struct Stopped(String);
 
-/// The reason when somebody pressed Ctrl-C.
+/// The reason for Ctrl-C.
 pub(crate) const INTERRUPTED: &str = "interrupted";
 
 impl Stopped {
-    /// Whether somebody wanted it.
+    /// Returns whether the user interrupted the run.
     pub(crate) fn is_interrupt(&self) -> bool {
         self.0 == INTERRUPTED
     }
@@ -31,12 +31,12 @@ impl std::fmt::Display for Stopped {
 
 impl std::error::Error for Stopped {}
 
-/// Lets the run end that goes on, and all later ones. The first reason counts.
+/// Stops the current run and all later ones. Only the first reason is kept.
 pub(crate) fn request(reason: impl Into<String>) {
     let _ = REASON.set(Stopped(reason.into()));
 }
 
-/// Fails if there is a reason to end.
+/// Fails if a stop was requested.
 pub(crate) fn check() -> Result<()> {
     match REASON.get() {
         Some(stopped) => Err(stopped.clone().into()),
@@ -44,8 +44,8 @@ pub(crate) fn check() -> Result<()> {
     }
 }
 
-/// Calls `react` on a thread of its own each time that Ctrl-C is pressed, the terminal is closed, or SIGTERM comes.
-pub(crate) fn on_signals(mut react: impl FnMut() + Send + 'static) -> Result<()> {
+/// Calls `handler` on a dedicated thread for each SIGINT, SIGHUP or SIGTERM.
+pub(crate) fn on_signals(mut handler: impl FnMut() + Send + 'static) -> Result<()> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let (mut interrupt, mut terminate, mut hang_up) = {
         let _context = runtime.enter();
@@ -64,7 +64,7 @@ pub(crate) fn on_signals(mut react: impl FnMut() + Send + 'static) -> Result<()>
                     _ = hang_up.recv() => {}
                 }
             });
-            react();
+            handler();
         }
     });
     Ok(())

@@ -1,6 +1,6 @@
-//! Runs against an existing cluster, Holdfast and etcd: what is announced, what is checked and what is cleaned up. The
-//! tests check counts and outcomes, never timing or memory.
-#![allow(clippy::unwrap_used, reason = "a test ends where it fails")]
+//! Runs the benchmarks against existing Holdfast and etcd servers, and checks their output, verification and cleanup.
+//! The tests check counts and outcomes, never timing or memory.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::process::{Command, Output, Stdio};
 
@@ -17,11 +17,11 @@ const PREFIX: &str = "/holdfast-bench/";
 /// Schedules fewer operations than there are clients, so a slow server cannot make the generator skip any.
 const SHORT_RUN: [&str; 3] = ["--seconds=0.5", "--rate=40", "--keys=100"];
 
-/// A server that ends with its test.
+/// A server that is killed at the end of its test.
 struct Server {
     node: Node,
     url: String,
-    folder: TempDir,
+    dir: TempDir,
 }
 
 impl Server {
@@ -29,7 +29,7 @@ impl Server {
         Server::start_with(program, "http", &[], &[])
     }
 
-    /// With more flags, and with what clients need in their environment.
+    /// Starts a server with additional flags. `environment` holds the variables that clients need to connect.
     fn start_with(
         program: &str,
         scheme: &str,
@@ -42,17 +42,17 @@ impl Server {
             "holdfast" => holdfast_testkit::holdfast(),
             program => holdfast_testkit::tool(program),
         };
-        let folder = tempfile::tempdir().unwrap();
-        let mut node = Node::single(&binary, &folder.path().join("data"), [&url, &peer], flags);
+        let dir = tempfile::tempdir().unwrap();
+        let mut node = Node::single(&binary, &dir.path().join("data"), [&url, &peer], flags);
         let mut probe = Command::new(BENCH);
         probe
             .args(["get", "--dry-run", "--probe-timeout=0", "--endpoints", &url])
             .envs(environment.iter().cloned());
         node.wait_until(|| probe.output().unwrap().status.success());
-        Server { node, url, folder }
+        Server { node, url, dir }
     }
 
-    /// The machine may be busy with other tests, so slow reads end no run.
+    /// Builds a benchmark command. The latency probe is disabled, because other tests may be loading the machine.
     fn command(&self, name: &str, options: &[&str]) -> Command {
         let mut command = Command::new(BENCH);
         command
@@ -65,7 +65,7 @@ impl Server {
         self.command(name, options).output().unwrap()
     }
 
-    /// Runs a command that must succeed, and reads its figures.
+    /// Runs a subcommand that must succeed, and returns its JSON report.
     fn json(&self, name: &str, options: &[&str]) -> Value {
         let output = self
             .command(name, options)
@@ -76,8 +76,8 @@ impl Server {
         serde_json::from_slice(&output.stdout).unwrap()
     }
 
-    fn etcdctl(&self, words: &[&str]) -> String {
-        etcdctl(&self.url, words)
+    fn etcdctl(&self, arguments: &[&str]) -> String {
+        etcdctl(&self.url, arguments)
     }
 
     fn keys(&self) -> String {
@@ -105,7 +105,7 @@ fn etcdctl(url: &str, arguments: &[&str]) -> String {
     text(&output.stdout)
 }
 
-/// All keys under the default prefix.
+/// Returns all keys under the default prefix.
 fn keys(url: &str) -> String {
     etcdctl(url, &["get", "--prefix", PREFIX, "--keys-only"])
 }
@@ -115,10 +115,10 @@ fn text(bytes: &[u8]) -> String {
 }
 
 #[test]
-fn a_fan_out_reaches_every_watcher_in_each_pattern_and_leaves_no_key() {
+fn fanout_reaches_every_watcher_in_each_pattern_and_cleans_up() {
     for program in ["holdfast", "etcd"] {
         let server = Server::start(program);
-        let page = server.folder.path().join("page.html");
+        let page = server.dir.path().join("page.html");
         let page_option = format!("--html={}", page.display());
         let options = [
             "--watchers=3,120",
@@ -144,7 +144,7 @@ fn a_fan_out_reaches_every_watcher_in_each_pattern_and_leaves_no_key() {
         for run in runs {
             assert!(run["per_second"].is_f64(), "{run}");
             assert!(run["latency"]["p99_us"].is_f64(), "{run}");
-            // The server was found by its port.
+            // The server's process was identified from its port.
             assert!(run["cpu_us"].is_f64(), "{run}");
         }
         assert_eq!(
@@ -159,14 +159,14 @@ fn a_fan_out_reaches_every_watcher_in_each_pattern_and_leaves_no_key() {
 }
 
 #[test]
-fn every_operation_runs_and_says_before_what_it_will_do() {
+fn every_operation_prints_its_impact_and_runs() {
     for program in ["holdfast", "etcd"] {
         let server = Server::start(program);
         for name in ["put", "get", "list", "txn", "lease"] {
             let output = server.run(name, &SHORT_RUN);
-            let said = text(&output.stderr);
-            assert!(output.status.success(), "{name} on {program}: {said}");
-            assert!(said.contains("are below /holdfast-bench/"), "{said}");
+            let printed = text(&output.stderr);
+            assert!(output.status.success(), "{name} on {program}: {printed}");
+            assert!(printed.contains("are under /holdfast-bench/"), "{printed}");
             assert!(
                 text(&output.stdout).contains("operations/s"),
                 "{name} on {program}"
@@ -177,7 +177,7 @@ fn every_operation_runs_and_says_before_what_it_will_do() {
 }
 
 #[test]
-fn the_load_of_kubernetes_runs_and_names_the_size_that_is_served() {
+fn the_kubernetes_workload_reports_the_supported_cluster_size() {
     for program in ["holdfast", "etcd"] {
         let server = Server::start(program);
         let output = server.run("kubernetes", &["--nodes=200", "--seconds=1"]);
@@ -186,10 +186,10 @@ fn the_load_of_kubernetes_runs_and_names_the_size_that_is_served() {
             "{program}: {}",
             text(&output.stderr)
         );
-        let said = text(&output.stdout);
+        let printed = text(&output.stdout);
         assert!(
-            said.contains("At a p99 below 100 ms, this cluster serves"),
-            "{said}"
+            printed.contains("At a p99 below 100 ms, this cluster serves"),
+            "{printed}"
         );
         assert_eq!(server.keys(), "", "{program}");
     }
@@ -267,17 +267,17 @@ fn errors_and_reports_name_the_flag_to_change() {
 }
 
 #[test]
-fn a_prefix_with_keys_is_refused_and_they_stay() {
+fn a_non_empty_prefix_is_rejected_and_left_untouched() {
     for program in ["holdfast", "etcd"] {
         let server = Server::start(program);
         server.etcdctl(&["put", "/holdfast-bench/mine", "x"]);
         let output = server.run("put", &["--seconds=0.1"]);
         assert_eq!(output.status.code(), Some(1));
-        let said = text(&output.stderr);
+        let printed = text(&output.stderr);
         assert!(
-            said.contains("below /holdfast-bench/ there are keys already: 1")
-                && said.contains("They are not of this program"),
-            "{said}"
+            printed.contains("the prefix /holdfast-bench/ is not empty (keys: 1)")
+                && printed.contains("They were not written by holdfast-bench"),
+            "{printed}"
         );
         assert_eq!(server.keys().trim(), "/holdfast-bench/mine");
         let output = server.run("put", &[&SHORT_RUN[..], &["--prefix=/elsewhere/"]].concat());
@@ -286,53 +286,61 @@ fn a_prefix_with_keys_is_refused_and_they_stay() {
 }
 
 #[test]
-fn an_earlier_result_is_shown_beside_the_new_one() {
+fn a_run_is_compared_with_its_baseline() {
     let server = Server::start("holdfast");
-    let file = server.folder.path().join("old.json");
+    let file = server.dir.path().join("old.json");
     let file = file.to_str().unwrap();
     let output = server.run("put", &[&SHORT_RUN[..], &["--json", file]].concat());
     assert!(output.status.success(), "{}", text(&output.stderr));
     let output = server.run("put", &[&SHORT_RUN[..], &["--compare", file]].concat());
-    let said = text(&output.stdout);
-    let line = |begin: &str| said.lines().find(|line| line.starts_with(begin)).unwrap();
+    let printed = text(&output.stdout);
+    let line = |begin: &str| {
+        printed
+            .lines()
+            .find(|line| line.starts_with(begin))
+            .unwrap()
+    };
     for word in ["now", "before", "ratio"] {
-        assert!(line("put").contains(word), "{said}");
+        assert!(line("put").contains(word), "{printed}");
     }
-    assert!(line("operations/s").ends_with('x'), "{said}");
+    assert!(line("operations/s").ends_with('x'), "{printed}");
     assert!(
-        line("`before` is").contains(&server.url) && !said.contains("CAREFUL"),
-        "{said}"
+        line("`before` is").contains(&server.url) && !printed.contains("WARNING"),
+        "{printed}"
     );
 
     let output = server.run("put", &["--seconds=0.5", "--rate=30", "--compare", file]);
-    let said = text(&output.stdout);
+    let printed = text(&output.stdout);
     assert!(
-        said.contains("CAREFUL: the options were different"),
-        "{said}"
+        printed.contains("WARNING: the options were different"),
+        "{printed}"
     );
     let output = server.run("get", &["--compare", file]);
     assert_eq!(output.status.code(), Some(2));
-    let said = text(&output.stderr);
-    assert!(said.contains("a result of `put`, not of `get`"), "{said}");
+    let printed = text(&output.stderr);
+    assert!(
+        printed.contains("a result of `put`, not of `get`"),
+        "{printed}"
+    );
 }
 
 #[test]
-fn a_member_that_dies_meanwhile_is_named_also_to_programs() {
+fn a_member_that_dies_during_a_run_is_reported_in_stderr_and_json() {
     let mut server = Server::start("holdfast");
-    let file = server.folder.path().join("result.json");
+    let file = server.dir.path().join("result.json");
     let mut command = server.command("put", &["--seconds=600", "--json"]);
     let child = command.arg(&file).stderr(Stdio::piped()).spawn().unwrap();
     server.wait_for_load();
     server.node.signal(holdfast_testkit::Signal::KILL);
     let output = child.wait_with_output().unwrap();
     assert_eq!(output.status.code(), Some(1));
-    let (said, name) = (
+    let (printed, name) = (
         text(&output.stderr),
-        format!("no more answers from {}", server.url),
+        format!("no response from {}", server.url),
     );
     assert!(
-        said.contains(&name) && said.contains("the keys are still there"),
-        "{said}"
+        printed.contains(&name) && printed.contains("failed to delete the keys"),
+        "{printed}"
     );
     let result: Value = serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap();
     assert!(
@@ -342,22 +350,22 @@ fn a_member_that_dies_meanwhile_is_named_also_to_programs() {
 }
 
 #[test]
-fn the_variables_of_etcdctl_lead_into_a_cluster_with_tls() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
+fn etcdctl_environment_variables_configure_tls() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, "ca");
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-    let authority = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+    let ca = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
     let mut params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
     params.extended_key_usages = vec![
         ExtendedKeyUsagePurpose::ServerAuth,
         ExtendedKeyUsagePurpose::ClientAuth,
     ];
     let key = KeyPair::generate().unwrap();
-    let certificate = params.signed_by(&key, &*authority).unwrap();
-    std::fs::write(path("ca.pem"), authority.pem()).unwrap();
+    let certificate = params.signed_by(&key, &*ca).unwrap();
+    std::fs::write(path("ca.pem"), ca.pem()).unwrap();
     std::fs::write(path("c.pem"), certificate.pem()).unwrap();
     std::fs::write(path("k.pem"), key.serialize_pem()).unwrap();
 
@@ -379,10 +387,10 @@ fn the_variables_of_etcdctl_lead_into_a_cluster_with_tls() {
         .output()
         .unwrap();
     assert!(output.status.success(), "{}", text(&output.stderr));
-    // Without them, this machine trusts nobody who signed the server's certificate.
+    // Without these variables, the server's CA is not trusted.
     let output = server.run("put", &SHORT_RUN);
     assert!(
-        text(&output.stderr).contains("--cacert names the cluster's CA"),
+        text(&output.stderr).contains("pass the cluster's CA with --cacert"),
         "{}",
         text(&output.stderr)
     );

@@ -1,7 +1,8 @@
-//! A controller that keeps text files as the store says. The README explains it.
-#![allow(clippy::print_stdout, reason = "it tells what it does")]
+//! A controller that syncs text files with the desired state in the store. See the README.
+#![allow(clippy::print_stdout, reason = "the example prints its progress")]
 
-use std::{env, error::Error, fs};
+use std::error::Error;
+use std::{env, fs};
 
 use holdfast_client::{Client, Controller, Item};
 use serde::{Deserialize, Serialize};
@@ -11,7 +12,7 @@ struct Page {
     text: String,
 }
 
-/// Called for each page that has changed, with what should be and what is.
+/// Called with the desired and actual state of each page that has changed.
 async fn reconcile(mut page: Item<Page, Page>) -> Result<(), Box<dyn Error>> {
     let file = format!(
         "pages/{}.txt",
@@ -20,15 +21,15 @@ async fn reconcile(mut page: Item<Page, Page>) -> Result<(), Box<dyn Error>> {
     match (page.desired.clone(), page.actual.clone()) {
         (Some(new), old) if old.as_ref().is_none_or(|old| old.text != new.text) => {
             fs::write(&file, &new.text)?;
-            page.report(&new).await?;
-            println!("{file} is written");
+            page.set_actual(&new).await?;
+            println!("wrote {file}");
         }
         (None, Some(_)) => {
             if fs::exists(&file)? {
                 fs::remove_file(&file)?;
             }
-            page.forget().await?;
-            println!("{file} is removed");
+            page.clear_actual().await?;
+            println!("removed {file}");
         }
         _ => {}
     }
@@ -37,7 +38,7 @@ async fn reconcile(mut page: Item<Page, Page>) -> Result<(), Box<dyn Error>> {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    tracing_subscriber::fmt::init(); // Tells what is tried again, and why.
+    tracing_subscriber::fmt::init(); // Logs retries and their causes.
     fs::create_dir_all("pages")?;
     let address = env::args().nth(1).unwrap_or("127.0.0.1:2379".to_owned());
     let client = Client::connect(address).await?;

@@ -1,7 +1,7 @@
-//! Prints the keys under a prefix, then every change, over lost connections and restarts.
+//! Prints the keys under a prefix and then every change, surviving disconnects and restarts.
 //!
 //! `cargo run -p holdfast-client --example follow -- 127.0.0.1:2379 config/`
-#![allow(clippy::print_stdout, reason = "printing is what it is for")]
+#![allow(clippy::print_stdout, reason = "the example prints its output")]
 
 use std::env;
 
@@ -16,8 +16,12 @@ async fn main() -> Result<(), Error> {
     let mut watch = client.list_and_watch(Keys::prefix(prefix));
     loop {
         match watch.next().await? {
-            Update::State { revision, kvs, why } => {
-                println!("{} keys at revision {revision} ({why:?})", kvs.len());
+            Update::State {
+                revision,
+                kvs,
+                reason,
+            } => {
+                println!("{} keys at revision {revision} ({reason:?})", kvs.len());
                 for kv in kvs {
                     println!("{} = {}", kv.key.escape_ascii(), kv.value.escape_ascii());
                 }

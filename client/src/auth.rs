@@ -1,4 +1,4 @@
-//! Users, roles and what they may do.
+//! Users, roles and permissions.
 
 use holdfast_proto::etcd::authpb;
 use holdfast_proto::etcd::authpb::permission::Type;
@@ -12,31 +12,32 @@ use holdfast_proto::etcd::etcdserverpb::{
 };
 use tonic::transport::Channel;
 
-use crate::client::MESSAGE_BYTES;
-use crate::{Client, Error, Keys};
+use crate::client::{Client, MAX_MESSAGE_BYTES};
+use crate::error::Error;
+use crate::keys::Keys;
 
-/// What a role may do with some keys.
+/// A role's access to a key range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Permission {
-    /// Reading, writing or both.
+    /// The type of access.
     pub access: Access,
-    /// The keys.
+    /// The key range.
     pub keys: Keys,
 }
 
-/// Kinds of access to keys.
+/// The type of access that a [`Permission`] grants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Access {
     /// Read and watch.
     Read,
     /// Write and delete.
     Write,
-    /// Both.
+    /// Read, watch, write and delete.
     ReadWrite,
 }
 
 impl Client {
-    /// Has the cluster ask everybody who they are. There must be a user `root` with the role `root` by then.
+    /// Enables authentication. The user `root` must exist and have the role `root`.
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -63,7 +64,7 @@ impl Client {
         self.write(AuthEnableRequest {}, enable).await.map(drop)
     }
 
-    /// Lets everybody do everything again.
+    /// Disables authentication.
     ///
     /// # Errors
     /// See [`Error`].
@@ -72,16 +73,16 @@ impl Client {
         self.write(AuthDisableRequest {}, disable).await.map(drop)
     }
 
-    /// Whether the cluster asks who everybody is.
+    /// Returns whether authentication is enabled.
     ///
     /// # Errors
     /// See [`Error`].
     pub async fn auth_is_enabled(&self) -> Result<bool, Error> {
-        let ask = |channel, request| async move { auth(channel).auth_status(request).await };
-        Ok(self.read(AuthStatusRequest {}, ask).await?.enabled)
+        let send = |channel, request| async move { auth(channel).auth_status(request).await };
+        Ok(self.read(AuthStatusRequest {}, send).await?.enabled)
     }
 
-    /// Adds a user. Without a password, the user can only come with a certificate.
+    /// Adds a user. With an empty password, the user can only authenticate with a client certificate.
     ///
     /// # Errors
     /// See [`Error`].
@@ -103,7 +104,7 @@ impl Client {
         self.write(request, add).await.map(drop)
     }
 
-    /// The roles of a user.
+    /// Returns the roles of a user.
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -122,7 +123,7 @@ impl Client {
         Ok(self.read(request, get).await?.roles)
     }
 
-    /// The names of all users.
+    /// Returns the names of all users.
     ///
     /// # Errors
     /// See [`Error`].
@@ -131,7 +132,7 @@ impl Client {
         Ok(self.read(AuthUserListRequest {}, list).await?.users)
     }
 
-    /// Removes a user.
+    /// Deletes a user.
     ///
     /// # Errors
     /// See [`Error`].
@@ -167,7 +168,7 @@ impl Client {
         self.write(request, change).await.map(drop)
     }
 
-    /// Gives a user a role.
+    /// Grants a role to a user.
     ///
     /// # Errors
     /// See [`Error`].
@@ -184,7 +185,7 @@ impl Client {
         self.write(request, grant).await.map(drop)
     }
 
-    /// Takes a role from a user.
+    /// Revokes a role from a user.
     ///
     /// # Errors
     /// See [`Error`].
@@ -202,7 +203,7 @@ impl Client {
         self.write(request, revoke).await.map(drop)
     }
 
-    /// Adds a role that may do nothing yet.
+    /// Adds a role without permissions.
     ///
     /// # Errors
     /// See [`Error`].
@@ -212,7 +213,7 @@ impl Client {
         self.write(request, add).await.map(drop)
     }
 
-    /// What a role may do.
+    /// Returns the permissions of a role.
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -228,8 +229,8 @@ impl Client {
     pub async fn role_get(&self, name: impl Into<String>) -> Result<Vec<Permission>, Error> {
         let request = AuthRoleGetRequest { role: name.into() };
         let get = |channel, request| async move { auth(channel).role_get(request).await };
-        let answer = self.read(request, get).await?;
-        let permissions = answer.perm.into_iter().map(|wire| Permission {
+        let response = self.read(request, get).await?;
+        let permissions = response.perm.into_iter().map(|wire| Permission {
             access: match wire.perm_type() {
                 Type::Read => Access::Read,
                 Type::Write => Access::Write,
@@ -240,7 +241,7 @@ impl Client {
         Ok(permissions.collect())
     }
 
-    /// The names of all roles.
+    /// Returns the names of all roles.
     ///
     /// # Errors
     /// See [`Error`].
@@ -249,7 +250,7 @@ impl Client {
         Ok(self.read(AuthRoleListRequest {}, list).await?.roles)
     }
 
-    /// Removes a role.
+    /// Deletes a role.
     ///
     /// # Errors
     /// See [`Error`].
@@ -259,7 +260,7 @@ impl Client {
         self.write(request, delete).await.map(drop)
     }
 
-    /// Lets a role do more.
+    /// Grants a permission to a role.
     ///
     /// # Errors
     /// See [`Error`].
@@ -287,7 +288,7 @@ impl Client {
         self.write(request, grant).await.map(drop)
     }
 
-    /// Takes a permission from a role: that for exactly these keys.
+    /// Revokes a role's permission for exactly this key range.
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -318,5 +319,5 @@ impl Client {
 }
 
 fn auth(channel: Channel) -> AuthClient<Channel> {
-    AuthClient::new(channel).max_decoding_message_size(MESSAGE_BYTES)
+    AuthClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES)
 }

@@ -1,4 +1,4 @@
-//! The keys below a prefix, kept in memory by one watch for the whole process.
+//! An in-memory cache of the keys under a prefix, kept up to date by a single shared watch.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,26 +10,29 @@ use serde::de::DeserializeOwned;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
-use crate::kv::{range_request, revision};
-use crate::names::Names;
+use crate::client::Client;
+use crate::error::Error;
+use crate::keys::Keys;
+use crate::kv::{KeyValue, ListOptions, range_request, revision};
+use crate::name_queue::NameQueue;
 use crate::task::Task;
-use crate::{Client, Error, Event, EventType, KeyValue, Keys, ListOptions, Update, Watch, Why};
+use crate::watch::{Event, EventType, ResyncReason, Update, Watch};
 
-/// How often progress is asked for while somebody waits for a revision.
-const ASK_INTERVAL: Duration = Duration::from_millis(100);
-/// The pause after the watch was refused.
-const REFUSED_PAUSE: Duration = Duration::from_secs(5);
+/// How often to request watch progress while a caller waits for a revision.
+const PROGRESS_REQUEST_INTERVAL: Duration = Duration::from_millis(100);
+/// The delay before retrying a rejected watch.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// An object of a [`Cache`]. It can be used like its value.
+/// An object in a [`Cache`]. Dereferences to its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry<T> {
-    /// The value of the key, read from JSON.
+    /// The value, deserialized from JSON.
     pub value: T,
     /// The revision that created the key.
     pub create_revision: i64,
     /// The revision of this version.
     pub mod_revision: i64,
-    /// The lease with which the key ends; 0 if there is none.
+    /// The ID of the attached lease, or 0.
     pub lease: i64,
 }
 
@@ -41,12 +44,12 @@ impl<T> Deref for Entry<T> {
     }
 }
 
-/// Objects by their names; one that cannot be read is there as the error.
+/// Objects by name. A value that cannot be deserialized is stored as its error.
 type Entries<T> = BTreeMap<String, Result<Arc<Entry<T>>, Error>>;
 
-/// All objects of a [`Cache`] at one revision. It never changes.
+/// An immutable snapshot of a [`Cache`] at one revision.
 ///
-/// As long as a view is held, the next change copies the list of names and pointers, so do not hold one for long.
+/// While a view is held, the next change has to copy the map of names and pointers, so do not hold one for long.
 #[derive(Debug)]
 pub struct View<T> {
     revision: i64,
@@ -63,40 +66,40 @@ impl<T> Clone for View<T> {
 }
 
 impl<T> View<T> {
-    /// The revision of the store that this shows.
+    /// The store revision of this snapshot.
     pub fn revision(&self) -> i64 {
         self.revision
     }
 
-    /// The object with this name; none if there is no such key.
+    /// Returns the object with this name, or `None` if the key does not exist.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if its value cannot be read. That is not the same as no object.
+    /// [`Error::InvalidValue`] if the key exists but its value cannot be deserialized.
     pub fn get(&self, name: &str) -> Result<Option<Arc<Entry<T>>>, Error> {
         self.entries.get(name).cloned().transpose()
     }
 
-    /// All objects, in the order of their names.
+    /// Iterates over all objects, sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, Result<&Entry<T>, &Error>)> {
         let entries = self.entries.iter();
         entries.map(|(name, entry)| (name.as_str(), entry.as_deref()))
     }
 
-    /// How many objects there are.
+    /// The number of objects.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether there are none.
+    /// Returns whether the view has no objects.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 }
 
-/// The objects below a prefix, as JSON in the store and as `T` here. An object's name is its key without the prefix.
+/// A cache of the JSON objects under a prefix, deserialized as `T`. An object's name is its key without the prefix.
 ///
-/// One watch feeds the cache, whatever happens to connections and members, and all clones share it. It ends with the last
-/// clone. What it shows is a moment old; [`fresh`](Cache::fresh) and [`at`](Cache::at) wait until it is new enough.
+/// All clones share one watch, which survives connection and member failures and stops when the last clone is dropped.
+/// The cache may lag slightly; [`fresh`](Cache::fresh) and [`at`](Cache::at) wait for it to catch up.
 ///
 /// ```no_run
 /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -121,16 +124,16 @@ pub struct Cache<T> {
     shared: Arc<Shared<T>>,
     client: Client,
     keys: Keys,
-    _feed: Arc<Task>,
+    _watch_task: Arc<Task>,
 }
 
 struct Shared<T> {
     view: RwLock<Arc<View<T>>>,
-    /// How far it is, and why it does not go on.
+    /// The revision reached, and the error that is blocking the watch, if any.
     state: watch::Sender<(i64, Option<Error>)>,
-    /// Somebody waits for progress.
-    wanted: Notify,
-    subscribers: Mutex<Vec<Weak<Names>>>,
+    /// Notified when a caller is waiting for progress.
+    progress_wanted: Notify,
+    subscribers: Mutex<Vec<Weak<NameQueue>>>,
 }
 
 impl<T> Clone for Cache<T> {
@@ -139,7 +142,7 @@ impl<T> Clone for Cache<T> {
             shared: self.shared.clone(),
             client: self.client.clone(),
             keys: self.keys.clone(),
-            _feed: self._feed.clone(),
+            _watch_task: self._watch_task.clone(),
         }
     }
 }
@@ -154,13 +157,13 @@ impl<T> fmt::Debug for Cache<T> {
 }
 
 impl Client {
-    /// Reads the objects below a prefix, and keeps them up to date in memory. When this returns, all of them are there.
+    /// Lists the objects under a prefix and keeps them up to date in memory. Returns once the initial list is complete.
     /// See [`Cache`].
     ///
-    /// It waits for as long as the cluster is away.
+    /// Waits indefinitely while the cluster is unavailable.
     ///
     /// # Errors
-    /// [`Error::Refused`] if the user may not read these keys.
+    /// [`Error::Rejected`] if the user is not permitted to read these keys.
     pub async fn cache<T>(&self, prefix: impl Into<String>) -> Result<Cache<T>, Error>
     where
         T: DeserializeOwned + Send + Sync + 'static,
@@ -173,32 +176,32 @@ impl Client {
                 entries: BTreeMap::new(),
             })),
             state: watch::Sender::new((0, None)),
-            wanted: Notify::new(),
+            progress_wanted: Notify::new(),
             subscribers: Mutex::default(),
         });
         let mut watch = self.list_and_watch(keys.clone());
         shared.apply(&prefix, watch.next().await?);
-        let feed = Task::spawn(feed(shared.clone(), prefix, watch));
+        let watch_task = Task::spawn(run_watch(shared.clone(), prefix, watch));
         Ok(Cache {
             shared,
             client: self.clone(),
             keys,
-            _feed: Arc::new(feed),
+            _watch_task: Arc::new(watch_task),
         })
     }
 }
 
 impl<T> Cache<T> {
-    /// The object with this name; none if there is no such key.
+    /// Returns the object with this name, or `None` if the key does not exist.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if its value cannot be read. That is not the same as no object.
+    /// [`Error::InvalidValue`] if the key exists but its value cannot be deserialized.
     pub fn get(&self, name: &str) -> Result<Option<Arc<Entry<T>>>, Error> {
         let view = self.shared.view.read();
         view.unwrap_or_else(PoisonError::into_inner).get(name)
     }
 
-    /// All objects as they are in memory now.
+    /// Returns a snapshot of the cache's current contents.
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -214,7 +217,7 @@ impl<T> Cache<T> {
         view.unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// All objects, with every write that was acknowledged before this call.
+    /// Returns a snapshot that includes every write acknowledged before this call.
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -237,7 +240,7 @@ impl<T> Cache<T> {
         self.at(revision(&now.header)).await
     }
 
-    /// All objects at this revision or a later one, such as that of a write of one's own.
+    /// Returns a snapshot at this revision or later. Use it to read your own writes.
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -249,79 +252,79 @@ impl<T> Cache<T> {
     /// ```
     ///
     /// # Errors
-    /// [`Error::NotDone`] if the cache does not get there in time, [`Error::Refused`] if the user may not read the keys any
-    /// more.
+    /// [`Error::NotApplied`] if the cache does not reach the revision in time, [`Error::Rejected`] if the user is no
+    /// longer permitted to read the keys.
     pub async fn at(&self, revision: i64) -> Result<Arc<View<T>>, Error> {
         let mut state = self.shared.state.subscribe();
-        let arrive = async {
+        let catch_up = async {
             loop {
                 match &*state.borrow_and_update() {
                     (reached, _) if *reached >= revision => return Ok(self.view()),
                     (_, Some(error)) => return Err(error.clone()),
                     _ => {}
                 }
-                self.shared.wanted.notify_one();
+                self.shared.progress_wanted.notify_one();
                 tokio::select! {
                     _ = state.changed() => {}
-                    () = sleep(ASK_INTERVAL) => {}
+                    () = sleep(PROGRESS_REQUEST_INTERVAL) => {}
                 }
             }
         };
-        match timeout(self.client.request_timeout, arrive).await {
+        match timeout(self.client.request_timeout, catch_up).await {
             Ok(view) => view,
-            Err(_) => Err(Error::NotDone {
-                message: format!("the cache has not reached revision {revision} in time"),
+            Err(_) => Err(Error::NotApplied {
+                message: format!("timed out waiting for the cache to reach revision {revision}"),
             }),
         }
     }
 
-    /// The names of objects that change. It begins with all that are there.
+    /// Subscribes to the names of changed objects, starting with all existing ones.
     pub fn changes(&self) -> Changes {
-        let names = Arc::new(Names::default());
+        let names = Arc::new(NameQueue::default());
         let mut subscribers = self.shared.subscribers();
         subscribers.retain(|subscriber| subscriber.strong_count() > 0);
-        // While the subscribers are locked, nobody is told of a change. So nothing is missed in between.
+        // Notifications need the subscribers lock, so no change is missed in between.
         names.extend(self.view().entries.keys());
         subscribers.push(Arc::downgrade(&names));
         Changes {
             names,
-            _feed: self._feed.clone(),
+            _watch_task: self._watch_task.clone(),
         }
     }
 }
 
-/// Names of objects that have changed, for one subscriber. See [`Cache::changes`].
+/// A subscription to the names of changed objects. See [`Cache::changes`].
 ///
-/// A name waits once, however often its object changes before the subscriber gets to it. So a slow subscriber misses
-/// versions, but never the last one, and costs little memory.
+/// Pending names are deduplicated. A slow subscriber therefore uses little memory and skips intermediate versions, but
+/// never misses the latest one.
 #[derive(Debug)]
 pub struct Changes {
-    names: Arc<Names>,
-    _feed: Arc<Task>,
+    names: Arc<NameQueue>,
+    _watch_task: Arc<Task>,
 }
 
 impl Changes {
-    /// Waits for the next name: look it up in the cache. Dropping the future loses nothing.
+    /// Waits for the next changed name, to be looked up in the cache. This method is cancel safe.
     pub async fn next(&mut self) -> String {
         self.names.next().await
     }
 }
 
-/// Applies what the watch tells, until the cache is dropped.
-async fn feed<T: DeserializeOwned>(shared: Arc<Shared<T>>, prefix: String, mut watch: Watch) {
+/// Applies watch updates until the cache is dropped.
+async fn run_watch<T: DeserializeOwned>(shared: Arc<Shared<T>>, prefix: String, mut watch: Watch) {
     loop {
         tokio::select! {
             update = watch.next() => match update {
                 Ok(update) => shared.apply(&prefix, update),
                 Err(error) => {
-                    tracing::warn!("the cache of {prefix} is not up to date: {error}");
-                    shared.state.send_modify(|(_, problem)| *problem = Some(error));
-                    sleep(REFUSED_PAUSE).await;
-                    // Whoever asks from now on hears how the next attempt ends.
-                    shared.state.send_modify(|(_, problem)| *problem = None);
+                    tracing::warn!("the cache of {prefix} is stale: {error}");
+                    shared.state.send_modify(|(_, blocking_error)| *blocking_error = Some(error));
+                    sleep(RETRY_DELAY).await;
+                    // From now on, callers wait for the result of the next attempt.
+                    shared.state.send_modify(|(_, blocking_error)| *blocking_error = None);
                 }
             },
-            () = shared.wanted.notified() => watch.request_progress(),
+            () = shared.progress_wanted.notified() => watch.request_progress(),
         }
     }
 }
@@ -346,12 +349,16 @@ impl<T: DeserializeOwned> Shared<T> {
                     }
                     view.revision = reached;
                 });
-                self.tell(&names);
+                self.notify(&names);
                 reached
             }
-            Update::State { revision, kvs, why } => {
-                if why != Why::Beginning {
-                    tracing::info!("the cache of {prefix} was read again: {why:?}");
+            Update::State {
+                revision,
+                kvs,
+                reason,
+            } => {
+                if reason != ResyncReason::Initial {
+                    tracing::info!("resynced the cache of {prefix}: {reason:?}");
                 }
                 let entries = kvs.iter().map(|kv| (name(prefix, kv), entry(kv)));
                 let entries: Entries<T> = entries.collect();
@@ -360,16 +367,18 @@ impl<T: DeserializeOwned> Shared<T> {
                     let old = std::mem::replace(&mut view.entries, entries);
                     view.revision = revision;
                     let new = &view.entries;
-                    let is_known = |name: &&String| match (old.get(*name), new.get(*name)) {
+                    let is_unchanged = |name: &&String| match (old.get(*name), new.get(*name)) {
                         (Some(Ok(old)), Some(Ok(new))) => old.mod_revision == new.mod_revision,
                         _ => false,
                     };
                     let all = old.keys().chain(new.keys());
-                    // In another history, the same revision may be another change.
-                    let changed = all.filter(|name| why == Why::Replaced || !is_known(name));
+                    // After the history was replaced, the same revision may denote a different change.
+                    let changed = all.filter(|name| {
+                        reason == ResyncReason::HistoryReplaced || !is_unchanged(name)
+                    });
                     names.extend(changed.cloned());
                 });
-                self.tell(&names);
+                self.notify(&names);
                 revision
             }
         };
@@ -383,20 +392,20 @@ impl<T> Shared<T> {
         change(Arc::make_mut(&mut view));
     }
 
-    fn subscribers(&self) -> std::sync::MutexGuard<'_, Vec<Weak<Names>>> {
+    fn subscribers(&self) -> std::sync::MutexGuard<'_, Vec<Weak<NameQueue>>> {
         let subscribers = self.subscribers.lock();
         subscribers.unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Tells all subscribers that are still there.
-    fn tell(&self, changed: &[String]) {
+    /// Notifies all live subscribers.
+    fn notify(&self, changed: &[String]) {
         for names in self.subscribers().iter().filter_map(Weak::upgrade) {
             names.extend(changed);
         }
     }
 }
 
-/// The name of a key, without the prefix.
+/// Returns the key without the prefix.
 fn name(prefix: &str, kv: &KeyValue) -> String {
     let name = kv.key.strip_prefix(prefix.as_bytes()).unwrap_or(&kv.key);
     match std::str::from_utf8(name) {

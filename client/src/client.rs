@@ -1,4 +1,4 @@
-//! The client, and the rule for calls: who is asked, what is sent again, and when to give up.
+//! The client and its policy for load balancing, retries, hedging and timeouts.
 
 use std::fmt;
 use std::pin::pin;
@@ -11,33 +11,33 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
-use crate::error::chain;
-use crate::login::Session;
-use crate::members::{Member, Members};
-use crate::{Endpoints, Error, Options};
+use crate::balancer::{Backend, Balancer};
+use crate::error::{Error, chain};
+use crate::options::{Credentials, Endpoints, Options};
+use crate::session::{Session, TOKEN_METADATA_KEY};
 
-/// The largest message that the client accepts. Nothing else limits a list, and cutting an answer off helps nobody.
-pub(crate) const MESSAGE_BYTES: usize = i32::MAX as usize;
-/// If a read has no answer after this time, another member is asked, too. A lease of a few seconds must survive that.
-const SLOW: Duration = Duration::from_secs(1);
-/// The pause between attempts once every member has failed; twice as long after each further one.
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+/// The largest response that the client accepts. Effectively unlimited, because a list can be arbitrarily large.
+pub(crate) const MAX_MESSAGE_BYTES: usize = i32::MAX as usize;
+/// A read that takes this long is also sent to another member. Short enough for a lease of a few seconds to survive.
+const HEDGE_DELAY: Duration = Duration::from_secs(1);
+/// The initial backoff once every member has failed. It doubles with each further failure.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(20);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
-/// A client of one cluster. Clones share its connections.
+/// A client for one cluster. Clones share their connections.
 ///
-/// - Requests go to the members in turn, and not to those that failed lately.
-/// - **A read is sent again** until it is answered or [`Options::request_timeout`] is over.
-/// - **A write is sent again only if the server proves that the last attempt did nothing.** After [`Error::Unknown`] only
-///   the caller knows whether repeating it is harmless.
-/// - Every future may be dropped. A write whose future was dropped may still happen.
+/// - Requests are distributed round-robin, skipping members that failed recently.
+/// - **Reads are retried** until they succeed or [`Options::request_timeout`] expires.
+/// - **Writes are retried only if the previous attempt is known to have had no effect.** After [`Error::Unknown`], only
+///   the caller can tell whether a retry is safe.
+/// - Any future may be dropped. A write whose future was dropped may still be applied.
 #[derive(Clone)]
 pub struct Client {
-    pub(crate) members: Arc<Members>,
+    pub(crate) members: Arc<Balancer>,
     pub(crate) session: Arc<Session>,
     pub(crate) request_timeout: Duration,
-    /// Nothing is sent twice: what a test of a server needs.
-    pub(crate) asks_once: bool,
+    /// Disables retries and hedging, for testing servers.
+    pub(crate) retries_disabled: bool,
 }
 
 impl fmt::Debug for Client {
@@ -46,7 +46,7 @@ impl fmt::Debug for Client {
         let endpoints: Vec<_> = members.map(|member| &member.endpoint).collect();
         f.debug_struct("Client")
             .field("endpoints", &endpoints)
-            .field("login", &self.session)
+            .field("credentials", &self.session)
             .finish_non_exhaustive()
     }
 }
@@ -55,45 +55,48 @@ impl Options {
     /// Connects to a cluster; see [`Client::connect`].
     ///
     /// # Errors
-    /// [`Error::Settings`] if an address or a certificate is none, [`Error::NotDone`] if no member answers or none has an
-    /// acceptable certificate, [`Error::Refused`] if the password is wrong.
+    /// [`Error::Config`] if an endpoint or certificate is invalid, [`Error::NotApplied`] if no member is reachable or
+    /// presents a trusted certificate, [`Error::Rejected`] if the password is wrong.
     pub async fn connect(self, endpoints: impl Into<Endpoints>) -> Result<Client, Error> {
         let Endpoints(endpoints) = endpoints.into();
         let transports = endpoints.iter().map(|endpoint| self.transport(endpoint));
         let transports = transports.collect::<Result<Vec<_>, _>>()?;
-        // All are asked at once, so a machine that is off costs no time.
+        // Connect to all endpoints concurrently, so that a host that is down adds no delay.
         let attempts = transports.iter().enumerate();
         let mut attempts: FuturesUnordered<_> = attempts
-            .map(|(place, transport)| async move { (place, transport.connect().await) })
+            .map(|(index, transport)| async move { (index, transport.connect().await) })
             .collect();
-        let mut why = "no address was given".to_owned();
+        let mut message = "no endpoints were provided".to_owned();
         let (first, mut connected) = loop {
             match attempts.next().await {
-                Some((place, Ok(channel))) => break (place, Some(channel)),
-                Some((place, Err(error))) => {
-                    why = chain(&format!("no connection to {}", endpoints[place]), &error);
+                Some((index, Ok(channel))) => break (index, Some(channel)),
+                Some((index, Err(error))) => {
+                    message = chain(
+                        &format!("failed to connect to {}", endpoints[index]),
+                        &error,
+                    );
                 }
-                None if endpoints.is_empty() => return Err(Error::Settings { message: why }),
-                None => return Err(Error::NotDone { message: why }),
+                None if endpoints.is_empty() => return Err(Error::Config { message: message }),
+                None => return Err(Error::NotApplied { message: message }),
             }
         };
         drop(attempts);
         let list = endpoints.into_iter().zip(transports).enumerate();
-        let list = list.map(|(place, (endpoint, transport))| {
-            let channel = connected.take_if(|_| place == first);
+        let list = list.map(|(index, (endpoint, transport))| {
+            let channel = connected.take_if(|_| index == first);
             let channel = channel.unwrap_or_else(|| transport.connect_lazy());
-            Arc::new(Member::new(endpoint, transport, channel))
+            Arc::new(Backend::new(endpoint, transport, channel))
         });
         let list: Vec<_> = list.collect();
-        // The others have yet to show that they can be reached.
-        list[first].answered();
+        // The other members are not yet known to be reachable.
+        list[first].record_success();
         let client = Client {
-            members: Arc::new(Members::new(list, first)),
-            session: Arc::new(Session::new(self.login)?),
+            members: Arc::new(Balancer::new(list, first)),
+            session: Arc::new(Session::new(self.credentials)?),
             request_timeout: self.request_timeout,
-            asks_once: false,
+            retries_disabled: false,
         };
-        client.log_in_now().await?;
+        client.authenticate_now().await?;
         Ok(client)
     }
 }
@@ -101,7 +104,7 @@ impl Options {
 impl Client {
     /// Connects with the default [`Options`].
     ///
-    /// When this returns, one member has been reached. The others are connected to when it is their turn.
+    /// Returns once one member has been reached. Connections to the others are established on first use.
     ///
     /// ```no_run
     /// # async fn example() -> Result<(), holdfast_client::Error> {
@@ -119,7 +122,7 @@ impl Client {
         Options::default().connect(endpoints).await
     }
 
-    /// A client for each member alone, for calls that are about one member, such as [`status`](Client::status) and
+    /// Returns one client per endpoint, for per-member calls such as [`status`](Client::status) and
     /// [`defragment`](Client::defragment).
     ///
     /// ```no_run
@@ -132,12 +135,12 @@ impl Client {
     /// ```
     pub fn each_endpoint(&self) -> impl Iterator<Item = Client> {
         self.members.list().iter().map(|member| Client {
-            members: Arc::new(Members::new(vec![member.clone()], 0)),
+            members: Arc::new(Balancer::new(vec![member.clone()], 0)),
             ..self.clone()
         })
     }
 
-    /// Sends a request that is harmless to repeat.
+    /// Sends an idempotent request.
     pub(crate) async fn read<M, T, F>(
         &self,
         message: M,
@@ -150,7 +153,7 @@ impl Client {
         self.call(message, send, true).await
     }
 
-    /// Sends a request that is repeated only if nothing came of it.
+    /// Sends a request that is only retried if it is known to have had no effect.
     pub(crate) async fn write<M, T, F>(
         &self,
         message: M,
@@ -167,7 +170,7 @@ impl Client {
         &self,
         message: M,
         send: impl Fn(Channel, Request<M>) -> F,
-        is_harmless: bool,
+        is_idempotent: bool,
     ) -> Result<T, Error>
     where
         M: Clone,
@@ -175,55 +178,55 @@ impl Client {
     {
         let members = self.members.list().len();
         let deadline = Instant::now() + self.request_timeout;
-        let ask = || self.ask(message.clone(), &send, deadline);
-        let mut asked = FuturesUnordered::new();
-        asked.push(ask());
+        let attempt = || self.attempt(message.clone(), &send, deadline);
+        let mut in_flight = FuturesUnordered::new();
+        in_flight.push(attempt());
         let mut attempts = 1;
-        let mut pause = FIRST_PAUSE;
-        // When to ask one more member.
-        let mut next = Instant::now() + SLOW;
-        let mut may_ask = is_harmless && members > 1 && !self.asks_once;
+        let mut backoff = INITIAL_BACKOFF;
+        // When to start another attempt.
+        let mut next = Instant::now() + HEDGE_DELAY;
+        let mut may_attempt = is_idempotent && members > 1 && !self.retries_disabled;
         loop {
             tokio::select! {
                 biased;
-                Some(answer) = asked.next() => {
-                    let error = match answer {
-                        Ok(answer) => return Ok(answer),
+                Some(response) = in_flight.next() => {
+                    let error = match response {
+                        Ok(response) => return Ok(response),
                         Err(error) => error,
                     };
-                    let is_open = match &error {
-                        Error::NotDone { .. } => true,
-                        Error::Unknown { .. } => is_harmless,
+                    let is_retriable = match &error {
+                        Error::NotApplied { .. } => true,
+                        Error::Unknown { .. } => is_idempotent,
                         _ => false,
                     };
-                    if !is_open || self.asks_once {
+                    if !is_retriable || self.retries_disabled {
                         return Err(error);
                     }
                     let mut at = Instant::now();
                     if attempts >= members {
-                        at += pause;
-                        pause = (pause * 2).min(LONGEST_PAUSE);
+                        at += backoff;
+                        backoff = (backoff * 2).min(MAX_BACKOFF);
                     }
                     if at < deadline {
-                        next = if may_ask { next.min(at) } else { at };
-                        may_ask = true;
-                    } else if asked.is_empty() {
+                        next = if may_attempt { next.min(at) } else { at };
+                        may_attempt = true;
+                    } else if in_flight.is_empty() {
                         return Err(error);
                     }
                 }
-                () = sleep_until(next), if may_ask => {
-                    asked.push(ask());
+                () = sleep_until(next), if may_attempt => {
+                    in_flight.push(attempt());
                     attempts += 1;
-                    next = Instant::now() + SLOW;
-                    may_ask = is_harmless && attempts < members;
+                    next = Instant::now() + HEDGE_DELAY;
+                    may_attempt = is_idempotent && attempts < members;
                 }
                 else => return Err(Error::timeout()),
             }
         }
     }
 
-    /// Asks the member whose turn it is, and notes how it did.
-    async fn ask<M, T, F>(
+    /// Sends one attempt to the next member and updates that member's health.
+    async fn attempt<M, T, F>(
         &self,
         message: M,
         send: &impl Fn(Channel, Request<M>) -> F,
@@ -235,26 +238,86 @@ impl Client {
     {
         let member = self.members.next(Instant::now());
         let sent = self.send(member, message, send);
-        let mut answer = pin!(timeout_at(deadline, sent));
-        let answer = match timeout(SLOW, answer.as_mut()).await {
-            Ok(answer) => answer,
+        let mut response = pin!(timeout_at(deadline, sent));
+        let response = match timeout(HEDGE_DELAY, response.as_mut()).await {
+            Ok(response) => response,
             Err(_) => {
-                // Other requests need not find out that it is silent.
-                member.failed(Instant::now());
-                answer.await
+                // Mark the member as failed now, so that other requests avoid it.
+                member.record_failure(Instant::now());
+                response.await
             }
         };
-        let answer = match answer {
-            Ok(answer) => answer.map_err(|status| {
-                member.renew(&status);
-                Error::of_call(&status)
+        let response = match response {
+            Ok(response) => response.map_err(|status| {
+                member.reset_channel_if_dead(&status);
+                Error::from_status(&status)
             }),
             Err(_) => Err(Error::timeout()),
         };
-        match &answer {
-            Err(error) if error.is_passing() => member.failed(Instant::now()),
-            _ => member.answered(),
+        match &response {
+            Err(error) if error.is_transient() => member.record_failure(Instant::now()),
+            _ => member.record_success(),
         }
-        answer
+        response
+    }
+
+    /// Returns a client that shares these connections but acts as another user. It authenticates now, and again
+    /// whenever its token expires.
+    ///
+    /// ```no_run
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
+    /// let ann = client.log_in("ann", "secret").await?;
+    /// ann.put("ann/color", "blue").await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::Rejected`] if the name or password is wrong.
+    pub async fn log_in(
+        &self,
+        name: impl Into<String>,
+        password: impl Into<String>,
+    ) -> Result<Client, Error> {
+        let client = Client {
+            session: Arc::new(Session::new(Credentials::password(name, password))?),
+            ..self.clone()
+        };
+        client.authenticate_now().await?;
+        Ok(client)
+    }
+
+    /// Obtains the first token, so that a wrong password is detected immediately.
+    async fn authenticate_now(&self) -> Result<(), Error> {
+        if !matches!(self.session.credentials, Credentials::Password { .. }) {
+            return Ok(());
+        }
+        let log_in = |channel, _: Request<()>| async move {
+            self.session.log_in(channel).await.map(Response::new)
+        };
+        self.read((), log_in).await
+    }
+
+    /// Sends a request, retrying once with a new token if the current one has expired.
+    async fn send<M, T, F>(
+        &self,
+        member: &Backend,
+        message: M,
+        send: &impl Fn(Channel, Request<M>) -> F,
+    ) -> Result<T, Status>
+    where
+        M: Clone,
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        let request = self.session.request(message.clone());
+        let token = request.metadata().get(TOKEN_METADATA_KEY).cloned();
+        let response = match send(member.channel(), request).await {
+            Err(status) if self.session.is_token_expired(status.message()) => {
+                self.session.renew(member.channel(), token.as_ref()).await?;
+                send(member.channel(), self.session.request(message)).await
+            }
+            response => response,
+        };
+        response.map(Response::into_inner)
     }
 }

@@ -1,4 +1,4 @@
-//! The members of the cluster, and how each of them is.
+//! Cluster membership and maintenance.
 
 use std::io;
 
@@ -12,27 +12,27 @@ use holdfast_proto::etcd::etcdserverpb::{
 };
 use tonic::transport::Channel;
 
-use crate::client::MESSAGE_BYTES;
-use crate::{Client, Error};
+use crate::client::{Client, MAX_MESSAGE_BYTES};
+use crate::error::Error;
 
 /// A member of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Member {
-    /// Its id.
+    /// The member ID.
     pub id: u64,
-    /// Its name; empty until it has started.
+    /// The name. Empty until the member has started.
     pub name: String,
-    /// Where other members reach it.
+    /// The URLs for peer traffic.
     pub peer_urls: Vec<String>,
-    /// Where clients reach it.
+    /// The URLs for client traffic.
     pub client_urls: Vec<String>,
-    /// Whether it only follows, and does not vote.
+    /// Whether the member is a non-voting learner.
     pub is_learner: bool,
 }
 
 impl Member {
-    fn of(wire: wire::Member) -> Member {
+    fn from_wire(wire: wire::Member) -> Member {
         Member {
             id: wire.id,
             name: wire.name,
@@ -43,77 +43,77 @@ impl Member {
     }
 }
 
-/// How a member is.
+/// The status of a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Status {
-    /// The cluster.
+    /// The cluster ID.
     pub cluster_id: u64,
-    /// The member.
+    /// The member ID.
     pub member_id: u64,
-    /// The newest revision that it has.
+    /// The member's current revision.
     pub revision: i64,
-    /// The member that leads, as far as this one knows; 0 if it knows none.
+    /// The ID of the leader as seen by this member, or 0 if it knows of none.
     pub leader: u64,
-    /// The term of the leader.
+    /// The current Raft term.
     pub raft_term: u64,
-    /// The last position in the log.
+    /// The Raft log index.
     pub raft_index: u64,
-    /// Up to where the log is carried out.
+    /// The index of the last applied Raft entry.
     pub raft_applied_index: u64,
     /// The version of etcd that it is compatible with.
     pub version: String,
-    /// The version of its data. Holdfast also tells its own version here.
+    /// The storage version. Holdfast also reports its own version here.
     pub storage_version: String,
-    /// The size of its data on the disk, in bytes.
+    /// The size of the database on disk, in bytes.
     pub db_size: i64,
-    /// The part of it that is in use.
+    /// The size of the database that is logically in use, in bytes.
     pub db_size_in_use: i64,
-    /// Whether it only follows, and does not vote.
+    /// Whether the member is a non-voting learner.
     pub is_learner: bool,
-    /// What is wrong with it.
+    /// The member's alarms and errors.
     pub errors: Vec<String>,
 }
 
 impl Status {
-    /// Whether this member leads.
-    pub fn leads(&self) -> bool {
+    /// Returns whether this member is the leader.
+    pub fn is_leader(&self) -> bool {
         self.leader != 0 && self.leader == self.member_id
     }
 }
 
-/// Something that a member has found to be wrong, and that restricts the cluster until it is disarmed.
+/// An alarm raised by a member. It restricts the cluster until it is disarmed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Alarm {
-    /// The member.
+    /// The member that raised the alarm.
     pub member_id: u64,
-    /// What is wrong.
+    /// The type of the alarm.
     pub alarm: AlarmType,
 }
 
-/// What an [`Alarm`] is about.
+/// The type of an [`Alarm`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum AlarmType {
-    /// The database is full: only deletions and compactions work.
+    /// The space quota is exhausted. Only deletions and compactions are accepted.
     NoSpace,
-    /// The member's data are damaged: nothing is written any more.
+    /// The member's data is corrupt. All writes are rejected.
     Corrupt,
 }
 
-/// The hash of a member's data, which is the same on all members.
+/// A hash of a member's key-value history, for comparing members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HashKv {
     /// The hash.
     pub hash: u32,
-    /// It covers the history since this revision.
+    /// The compaction revision, where the hashed history starts.
     pub compact_revision: i64,
-    /// The revision up to which it covers it.
+    /// The revision where the hashed history ends.
     pub revision: i64,
 }
 
 impl Client {
-    /// The members of the cluster.
+    /// Lists the members of the cluster.
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -129,11 +129,15 @@ impl Client {
     pub async fn member_list(&self) -> Result<Vec<Member>, Error> {
         let request = MemberListRequest { linearizable: true };
         let list = |channel, request| async move { cluster(channel).member_list(request).await };
-        let answer = self.read(request, list).await?;
-        Ok(answer.members.into_iter().map(Member::of).collect())
+        let response = self.read(request, list).await?;
+        Ok(response
+            .members
+            .into_iter()
+            .map(Member::from_wire)
+            .collect())
     }
 
-    /// Adds a member, and returns it. Start it afterwards. A learner only follows, until it is promoted.
+    /// Adds a member and returns it. Start the member afterwards. A learner does not vote until it is promoted.
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -157,11 +161,11 @@ impl Client {
         };
         let add = |channel, request| async move { cluster(channel).member_add(request).await };
         let added = self.write(request, add).await?.member;
-        let added = added.ok_or_else(|| Error::protocol("a new member that is not named"))?;
-        Ok(Member::of(added))
+        let added = added.ok_or_else(|| Error::protocol("the response lacks the new member"))?;
+        Ok(Member::from_wire(added))
     }
 
-    /// Removes a member for ever.
+    /// Removes a member permanently.
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -183,10 +187,10 @@ impl Client {
         self.write(request, remove).await.map(drop)
     }
 
-    /// Changes where other members reach a member.
+    /// Updates the peer URLs of a member.
     ///
     /// # Errors
-    /// After [`Error::Unknown`] it may have been changed.
+    /// After [`Error::Unknown`] the URLs may have been updated.
     pub async fn member_update(
         &self,
         id: u64,
@@ -201,10 +205,10 @@ impl Client {
         self.write(request, update).await.map(drop)
     }
 
-    /// Makes a learner a member that votes.
+    /// Promotes a learner to a voting member.
     ///
     /// # Errors
-    /// [`Error::Refused`] if it lags behind.
+    /// [`Error::Rejected`] if the learner has not caught up.
     pub async fn member_promote(&self, id: u64) -> Result<(), Error> {
         let promote =
             |channel, request| async move { cluster(channel).member_promote(request).await };
@@ -212,7 +216,7 @@ impl Client {
         self.write(request, promote).await.map(drop)
     }
 
-    /// How one member is. To ask a certain one, see [`each_endpoint`](Client::each_endpoint).
+    /// Returns the status of one member. To choose which, use [`each_endpoint`](Client::each_endpoint).
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -225,27 +229,27 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn status(&self) -> Result<Status, Error> {
-        let ask = |channel, request| async move { maintenance(channel).status(request).await };
-        let answer = self.read(StatusRequest {}, ask).await?;
-        let header = answer.header.unwrap_or_default();
+        let send = |channel, request| async move { maintenance(channel).status(request).await };
+        let response = self.read(StatusRequest {}, send).await?;
+        let header = response.header.unwrap_or_default();
         Ok(Status {
             cluster_id: header.cluster_id,
             member_id: header.member_id,
             revision: header.revision,
-            leader: answer.leader,
-            raft_term: answer.raft_term,
-            raft_index: answer.raft_index,
-            raft_applied_index: answer.raft_applied_index,
-            version: answer.version,
-            storage_version: answer.storage_version,
-            db_size: answer.db_size,
-            db_size_in_use: answer.db_size_in_use,
-            is_learner: answer.is_learner,
-            errors: answer.errors,
+            leader: response.leader,
+            raft_term: response.raft_term,
+            raft_index: response.raft_index,
+            raft_applied_index: response.raft_applied_index,
+            version: response.version,
+            storage_version: response.storage_version,
+            db_size: response.db_size,
+            db_size_in_use: response.db_size_in_use,
+            is_learner: response.is_learner,
+            errors: response.errors,
         })
     }
 
-    /// The alarms of all members.
+    /// Lists the alarms of all members.
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -260,9 +264,9 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn alarms(&self) -> Result<Vec<Alarm>, Error> {
-        let ask = |channel, request| async move { maintenance(channel).alarm(request).await };
-        let answer = self.read(AlarmRequest::default(), ask).await?;
-        let alarms = answer.alarms.into_iter().filter_map(|found| {
+        let send = |channel, request| async move { maintenance(channel).alarm(request).await };
+        let response = self.read(AlarmRequest::default(), send).await?;
+        let alarms = response.alarms.into_iter().filter_map(|found| {
             let alarm = match found.alarm() {
                 wire::AlarmType::Nospace => AlarmType::NoSpace,
                 wire::AlarmType::Corrupt => AlarmType::Corrupt,
@@ -276,7 +280,7 @@ impl Client {
         Ok(alarms.collect())
     }
 
-    /// Ends an alarm, when its reason is gone.
+    /// Disarms an alarm. Fix its cause first.
     ///
     /// # Errors
     /// See [`Error`].
@@ -294,9 +298,9 @@ impl Client {
         self.write(request, disarm).await.map(drop)
     }
 
-    /// Has one member rewrite its database, so that free space goes back to the disk. To ask a certain one, see
-    /// [`each_endpoint`](Client::each_endpoint). In etcd, the member does nothing else meanwhile; allow it enough time
-    /// ([`Options::request_timeout`](crate::Options::request_timeout)).
+    /// Defragments one member's database to release free space to the file system. To choose the member, use
+    /// [`each_endpoint`](Client::each_endpoint). In etcd this blocks the member, so allow enough time in
+    /// [`Options::request_timeout`](crate::Options::request_timeout).
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -310,11 +314,11 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn defragment(&self) -> Result<(), Error> {
-        let ask = |channel, request| async move { maintenance(channel).defragment(request).await };
-        self.write(DefragmentRequest {}, ask).await.map(drop)
+        let send = |channel, request| async move { maintenance(channel).defragment(request).await };
+        self.write(DefragmentRequest {}, send).await.map(drop)
     }
 
-    /// The hash of one member's data up to `revision`; 0 for the newest. Members with the same history have the same hash.
+    /// Hashes one member's history up to `revision`, or up to the latest if 0. Consistent members return the same hash.
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -329,23 +333,23 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn hash_kv(&self, revision: i64) -> Result<HashKv, Error> {
-        let ask = |channel, request| async move { maintenance(channel).hash_kv(request).await };
-        let answer = self.read(HashKvRequest { revision }, ask).await?;
+        let send = |channel, request| async move { maintenance(channel).hash_kv(request).await };
+        let response = self.read(HashKvRequest { revision }, send).await?;
         Ok(HashKv {
-            hash: answer.hash,
-            compact_revision: answer.compact_revision,
-            revision: answer.hash_revision,
+            hash: response.hash,
+            compact_revision: response.compact_revision,
+            revision: response.hash_revision,
         })
     }
 
-    /// Gives the leadership to another member. Only the leader can do that: ask it, by
+    /// Transfers leadership to another member. The request must be sent to the current leader, using
     /// [`each_endpoint`](Client::each_endpoint).
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
     /// let members = client.member_list().await?;
     /// for member in client.each_endpoint() {
-    ///     if member.status().await?.leads() {
+    ///     if member.status().await?.is_leader() {
     ///         member.move_leader(members[0].id).await?;
     ///     }
     /// }
@@ -356,13 +360,14 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn move_leader(&self, to: u64) -> Result<(), Error> {
-        let ask = |channel, request| async move { maintenance(channel).move_leader(request).await };
+        let send =
+            |channel, request| async move { maintenance(channel).move_leader(request).await };
         let request = MoveLeaderRequest { target_id: to };
-        self.write(request, ask).await.map(drop)
+        self.write(request, send).await.map(drop)
     }
 
-    /// Writes a snapshot of the whole store, from which a new cluster can be made. Returns its length in bytes. There is no
-    /// deadline.
+    /// Writes a snapshot of the store, from which a new cluster can be restored. Returns its size in bytes. The
+    /// transfer has no timeout.
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -374,33 +379,34 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`Error::NotDone`] if the snapshot or the file breaks off: what has been written is useless then.
+    /// [`Error::NotApplied`] if the transfer or a write to the file fails. Discard the partial output.
     pub async fn snapshot(&self, file: &mut (impl io::Write + ?Sized)) -> Result<u64, Error> {
-        let broken = |message: String| Error::NotDone { message };
-        let ask = |channel, request| async move { maintenance(channel).snapshot(request).await };
-        let mut pieces = self.read(SnapshotRequest {}, ask).await?;
-        let (mut length, mut left) = (0, None);
+        let incomplete = |message: String| Error::NotApplied { message };
+        let send = |channel, request| async move { maintenance(channel).snapshot(request).await };
+        let mut chunks = self.read(SnapshotRequest {}, send).await?;
+        let (mut length, mut remaining) = (0, None);
         loop {
-            let piece = pieces.message().await;
-            let Some(piece) = piece.map_err(|status| broken(status.message().to_owned()))? else {
+            let chunk = chunks.message().await;
+            let Some(chunk) = chunk.map_err(|status| incomplete(status.message().to_owned()))?
+            else {
                 break;
             };
-            let written = file.write_all(&piece.blob);
-            written.map_err(|error| broken(error.to_string()))?;
-            length += piece.blob.len() as u64;
-            left = Some(piece.remaining_bytes);
+            let written = file.write_all(&chunk.blob);
+            written.map_err(|error| incomplete(error.to_string()))?;
+            length += chunk.blob.len() as u64;
+            remaining = Some(chunk.remaining_bytes);
         }
-        if left != Some(0) {
-            return Err(broken("the snapshot ended too early".to_owned()));
+        if remaining != Some(0) {
+            return Err(incomplete("the snapshot is truncated".to_owned()));
         }
         Ok(length)
     }
 }
 
 fn cluster(channel: Channel) -> ClusterClient<Channel> {
-    ClusterClient::new(channel).max_decoding_message_size(MESSAGE_BYTES)
+    ClusterClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES)
 }
 
 fn maintenance(channel: Channel) -> MaintenanceClient<Channel> {
-    MaintenanceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES)
+    MaintenanceClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES)
 }

@@ -1,4 +1,4 @@
-//! A loop that makes things as they should be: on the elected leader, each name once at a time, again after a failure.
+//! A reconcile loop with leader election, a deduplicating work queue and retries.
 
 use std::fmt::Display;
 use std::marker::PhantomData;
@@ -14,49 +14,52 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::backlog::Backlog;
-use crate::lock::queue;
-use crate::{Cache, Client, Compare, CompareOp, Entry, Error, Lock, Op, Txn};
+use crate::cache::{Cache, Entry};
+use crate::client::Client;
+use crate::error::Error;
+use crate::lock::{Lock, queue};
+use crate::txn::{Compare, CompareOp, Op, Txn};
+use crate::work_queue::WorkQueue;
 
-/// The pause after the leadership was lost or could not be had.
-const PAUSE: Duration = Duration::from_secs(1);
+/// The delay before campaigning again after losing or failing to acquire leadership.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Makes things as they should be. What should be (`D`) and what is (`A`) are JSON values in the store:
+/// Reconciles actual state (`A`) with desired state (`D`). Both are JSON values in the store:
 ///
 /// | key | written by |
 /// |---|---|
-/// | `<controller>/desired/<name>` | whoever wants something |
-/// | `<controller>/actual/<name>` | the controller, by [`Item::report`] |
-/// | `<controller>/leader/...` | the controller, to elect one of its processes |
+/// | `<controller>/desired/<name>` | users of the controller |
+/// | `<controller>/actual/<name>` | the controller, with [`Item::set_actual`] |
+/// | `<controller>/leader/...` | the controller, for leader election |
 ///
-/// [`run`](Controller::run) calls a function for each name that has changed in either place. The function compares the two,
-/// and does what is missing. It is also called for every name when a leader begins, so it must find out by itself whether
-/// there is anything to do.
+/// [`run`](Controller::run) calls a reconcile function for each name whose desired or actual state has changed. A new
+/// leader also calls it for every name, so the function must be idempotent: it compares the two states and acts on the
+/// difference.
 ///
-/// - Only one process works, that which was elected. The others wait, and take over if it ends.
-/// - A name is worked on once at a time, and once for many changes.
-/// - After an error it is tried again, with pauses that grow up to a minute. `tracing` tells why.
+/// - Only the elected leader reconciles. The other processes stand by and take over if it stops.
+/// - A name is never reconciled concurrently, and multiple changes are coalesced.
+/// - Failures are logged with `tracing` and retried with exponential backoff of up to one minute.
 ///
 /// ```no_run
 /// use holdfast_client::{Client, Controller, Error, Item};
 /// use serde::{Deserialize, Serialize};
 ///
 /// #[derive(Deserialize)]
-/// struct Wish {
+/// struct Spec {
 ///     replicas: u32,
 /// }
 ///
 /// #[derive(Deserialize, Serialize)]
-/// struct Found {
+/// struct Status {
 ///     replicas: u32,
 /// }
 ///
-/// async fn reconcile(mut item: Item<Wish, Found>) -> Result<(), Error> {
-///     let wanted = item.desired.as_ref().map_or(0, |wish| wish.replicas);
-///     let running = item.actual.as_ref().map_or(0, |found| found.replicas);
-///     if wanted != running {
-///         println!("{}: start or stop {} workers here", item.name, wanted.abs_diff(running));
-///         item.report(&Found { replicas: wanted }).await?;
+/// async fn reconcile(mut item: Item<Spec, Status>) -> Result<(), Error> {
+///     let desired = item.desired.as_ref().map_or(0, |spec| spec.replicas);
+///     let running = item.actual.as_ref().map_or(0, |status| status.replicas);
+///     if desired != running {
+///         println!("{}: start or stop {} workers here", item.name, desired.abs_diff(running));
+///         item.set_actual(&Status { replicas: desired }).await?;
 ///     }
 ///     Ok(())
 /// }
@@ -73,7 +76,7 @@ pub struct Controller<D, A> {
     name: String,
     ttl: Duration,
     workers: usize,
-    repeat: Option<Duration>,
+    resync_period: Option<Duration>,
     types: PhantomData<fn() -> (D, A)>,
 }
 
@@ -82,27 +85,27 @@ where
     D: DeserializeOwned + Send + Sync + 'static,
     A: Serialize + DeserializeOwned + Send + Sync + 'static,
 {
-    /// A controller whose keys begin with `name` and a slash.
+    /// Creates a controller whose keys have the prefix `<name>/`.
     pub fn new(client: &Client, name: impl Into<String>) -> Controller<D, A> {
         Controller {
             client: client.clone(),
             name: name.into(),
             ttl: Duration::from_secs(15),
             workers: 4,
-            repeat: None,
+            resync_period: None,
             types: PhantomData,
         }
     }
 
-    /// How many names are worked on at the same time; 4 if not set.
+    /// Sets how many names are reconciled concurrently. The default is 4.
     #[must_use]
     pub fn workers(mut self, workers: usize) -> Controller<D, A> {
         self.workers = workers.max(1);
         self
     }
 
-    /// Looks at each name again after this time, even if no key has changed: for things that change by themselves. What is
-    /// neither desired nor reported any more is left alone.
+    /// Reconciles each name again after this period even if no key has changed, to detect external drift. Names with
+    /// neither desired nor actual state are not resynced.
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -114,30 +117,30 @@ where
     ///     Ok(())
     /// }
     ///
-    /// let controller = Controller::new(&client, "numbers").repeat_every(Duration::from_secs(60));
+    /// let controller = Controller::new(&client, "numbers").resync_period(Duration::from_secs(60));
     /// controller.run(reconcile, tokio::signal::ctrl_c()).await?;
     /// # Ok(())
     /// # }
     /// ```
     #[must_use]
-    pub fn repeat_every(mut self, time: Duration) -> Controller<D, A> {
-        self.repeat = Some(time);
+    pub fn resync_period(mut self, time: Duration) -> Controller<D, A> {
+        self.resync_period = Some(time);
         self
     }
 
-    /// How long the others wait before one of them takes over from a leader that has crashed; 15 s if not set.
+    /// Sets the TTL of the leader's lease, which is how long a failover after a crash takes. The default is 15 s.
     #[must_use]
-    pub fn take_over_after(mut self, time: Duration) -> Controller<D, A> {
+    pub fn lease_ttl(mut self, time: Duration) -> Controller<D, A> {
         self.ttl = time;
         self
     }
 
-    /// Works until `stop` is ready. Then it finishes what has begun, gives the leadership away, and returns.
+    /// Runs until `stop` completes, then finishes the reconciles in progress, resigns leadership and returns.
     ///
-    /// If the leadership is lost, the futures of `reconcile` are dropped where they are, and it waits to be elected again.
+    /// If leadership is lost, running `reconcile` futures are dropped and the controller campaigns again.
     ///
     /// # Errors
-    /// [`Error::Refused`] if the user may not use these keys. Everything else is tried again.
+    /// [`Error::Rejected`] if the user is not permitted to access these keys. Transient errors are retried.
     pub async fn run<F, E>(
         &self,
         reconcile: impl Fn(Item<D, A>) -> F,
@@ -147,23 +150,23 @@ where
         F: Future<Output = Result<(), E>>,
         E: Display,
     {
-        // It may be asked again after it was ready.
+        // `stop` may be polled again after it has completed.
         let mut stop = pin!(maybe_done(stop));
         loop {
             match self.lead(&reconcile, stop.as_mut()).await {
-                Err(error) if error.is_passing() || error == Error::LeaseLost => {
-                    tracing::warn!("controller {} does not work: {error}", self.name);
+                Err(error) if error.is_transient() || error == Error::LeaseLost => {
+                    tracing::warn!("controller {} is not running: {error}", self.name);
                 }
-                ended => return ended,
+                result => return result,
             }
             tokio::select! {
                 () = stop.as_mut() => return Ok(()),
-                () = sleep(PAUSE) => {}
+                () = sleep(RETRY_DELAY) => {}
             }
         }
     }
 
-    /// Waits to be elected, and works until it is stopped or has lost the leadership.
+    /// Campaigns, then reconciles until stopped or leadership is lost.
     async fn lead<F, E>(
         &self,
         reconcile: &impl Fn(Item<D, A>) -> F,
@@ -178,29 +181,29 @@ where
             () = stop.as_mut() => return Ok(()),
         };
         let queue = queue(format!("{}/leader", self.name));
-        let who = Bytes::from(format!("process {}", std::process::id()));
-        let place = tokio::select! {
-            place = self.client.queue_up(&queue, who, &lease) => Some(place),
+        let identity = Bytes::from(format!("process {}", std::process::id()));
+        let acquired = tokio::select! {
+            acquired = self.client.acquire(&queue, identity, &lease) => Some(acquired),
             () = stop.as_mut() => None,
         };
-        let Some(place) = place else {
-            // Whoever comes next need not wait for the end of this lease.
+        let Some(acquired) = acquired else {
+            // Revoke the lease so that the next candidate need not wait for it to expire.
             let _ = lease.revoke().await;
             return Ok(());
         };
-        let (key, number) = place?;
-        let lock = Lock::new(&self.client, lease, key, number);
-        tracing::info!("controller {} leads", self.name);
-        let worked = tokio::select! {
-            worked = self.work(&lock, reconcile, stop) => worked,
+        let (key, token) = acquired?;
+        let lock = Lock::new(&self.client, lease, key, token);
+        tracing::info!("controller {} acquired leadership", self.name);
+        let result = tokio::select! {
+            result = self.process_queue(&lock, reconcile, stop) => result,
             () = lock.lost() => return Err(Error::LeaseLost),
         };
         let _ = lock.unlock().await;
-        worked
+        result
     }
 
-    /// Works through what has changed, until it is stopped.
-    async fn work<F, E>(
+    /// Processes the work queue until stopped.
+    async fn process_queue<F, E>(
         &self,
         lock: &Lock,
         reconcile: &impl Fn(Item<D, A>) -> F,
@@ -219,38 +222,38 @@ where
             both = read => both?,
             () = stop.as_mut() => return Ok(()),
         };
-        let (mut wishes, mut findings) = (desired.changes(), actual.changes());
-        let begin = |name: String| {
+        let (mut desired_changes, mut actual_changes) = (desired.changes(), actual.changes());
+        let start = |name: String| {
             let item = self.item(&name, lock, &desired, &actual);
             async move {
-                let ended = match item {
+                let result = match item {
                     Ok(item) => reconcile(item).await.map_err(|error| error.to_string()),
                     Err(error) => Err(error.to_string()),
                 };
-                (name, ended)
+                (name, result)
             }
         };
-        let mut backlog = Backlog::default();
+        let mut work_queue = WorkQueue::default();
         let mut running = FuturesUnordered::new();
         loop {
             while running.len() < self.workers
-                && let Some(name) = backlog.start(Instant::now())
+                && let Some(name) = work_queue.start(Instant::now())
             {
-                running.push(begin(name));
+                running.push(start(name));
             }
-            let next = backlog.next().filter(|_| running.len() < self.workers);
+            let next = work_queue.next().filter(|_| running.len() < self.workers);
             tokio::select! {
                 () = stop.as_mut() => break,
-                name = wishes.next() => backlog.changed(name, true, Instant::now()),
-                name = findings.next() => backlog.changed(name, false, Instant::now()),
-                Some((name, ended)) = running.next() => {
+                name = desired_changes.next() => work_queue.changed(name, true, Instant::now()),
+                name = actual_changes.next() => work_queue.changed(name, false, Instant::now()),
+                Some((name, result)) = running.next() => {
                     let now = Instant::now();
-                    let places = (desired.get(&name), actual.get(&name));
-                    let is_gone = matches!(places, (Ok(None), Ok(None)));
-                    let repeat = self.repeat.filter(|_| !is_gone);
-                    let pause = backlog.done(name.clone(), ended.is_ok(), repeat, now);
-                    if let (Err(why), Some(pause)) = (ended, pause) {
-                        tracing::warn!("{name} is tried again in {pause:?}: {why}");
+                    let states = (desired.get(&name), actual.get(&name));
+                    let is_gone = matches!(states, (Ok(None), Ok(None)));
+                    let resync_period = self.resync_period.filter(|_| !is_gone);
+                    let backoff = work_queue.done(name.clone(), result.is_ok(), resync_period, now);
+                    if let (Err(message), Some(backoff)) = (result, backoff) {
+                        tracing::warn!("retrying {name} in {backoff:?}: {message}");
                     }
                 }
                 () = sleep_until(next.unwrap_or_else(Instant::now)), if next.is_some() => {}
@@ -260,7 +263,7 @@ where
         Ok(())
     }
 
-    /// What is known about a name.
+    /// Builds the item for a name from the caches.
     fn item(
         &self,
         name: &str,
@@ -273,65 +276,69 @@ where
             desired: desired.get(name)?,
             actual: actual.get(name)?,
             key: format!("{}/actual/{name}", self.name),
-            leads: lock.held(),
+            is_leader: lock.held(),
             client: self.client.clone(),
             cache: actual.clone(),
         })
     }
 }
 
-/// One name that a [`Controller`] works on.
+/// One object for a [`Controller`] to reconcile.
 #[derive(Debug)]
 pub struct Item<D, A> {
-    /// The name.
+    /// The name of the object.
     pub name: String,
-    /// What should be; none if nothing should be there any more.
+    /// The desired state, or `None` if the object should not exist.
     pub desired: Option<Arc<Entry<D>>>,
-    /// What is, as the controller has reported it; none if it has reported nothing.
+    /// The actual state last recorded by the controller, if any.
     pub actual: Option<Arc<Entry<A>>>,
     key: String,
-    leads: Compare,
+    is_leader: Compare,
     client: Client,
     cache: Cache<A>,
 }
 
 impl<D, A: Serialize> Item<D, A> {
-    /// Writes down what is now. It is written only if this process still leads, and if nobody else has written meanwhile.
+    /// Records the actual state, provided that this process is still the leader and the key has not been modified since
+    /// it was read.
     ///
     /// # Errors
-    /// [`Error::NotDone`] if that is not so, [`Error::Done`] if it was written but cannot be read again; see [`Error`] for
-    /// the rest. Return the error, and the name is tried again.
-    pub async fn report(&mut self, actual: &A) -> Result<(), Error> {
-        let value = serde_json::to_vec(actual).map_err(|error| Error::Invalid {
+    /// [`Error::NotApplied`] if either condition fails, [`Error::BadResponse`] if the value was written but cannot be
+    /// read back; see [`Error`] for the rest. Return the error from `reconcile` to retry.
+    pub async fn set_actual(&mut self, actual: &A) -> Result<(), Error> {
+        let value = serde_json::to_vec(actual).map_err(|error| Error::InvalidValue {
             key: self.key.clone(),
             message: error.to_string(),
         })?;
         self.write(Op::put(self.key.as_str(), value)).await
     }
 
-    /// Writes down that there is nothing any more, under the same conditions.
+    /// Deletes the recorded actual state, under the same conditions as [`set_actual`](Item::set_actual).
     ///
     /// # Errors
-    /// See [`report`](Item::report).
-    pub async fn forget(&mut self) -> Result<(), Error> {
+    /// See [`set_actual`](Item::set_actual).
+    pub async fn clear_actual(&mut self) -> Result<(), Error> {
         self.write(Op::delete(self.key.as_str())).await
     }
 
     async fn write(&mut self, op: Op) -> Result<(), Error> {
         let known = self.actual.as_ref().map_or(0, |actual| actual.mod_revision);
         let unchanged = Compare::mod_revision(self.key.as_str(), CompareOp::Equal, known);
-        let write = Txn::new().when(self.leads.clone()).when(unchanged);
-        let answer = self.client.txn(write.and_then(op)).await?;
-        if !answer.succeeded {
-            return Err(Error::NotDone {
-                message: format!("{} has changed, or another process leads", self.key),
+        let write = Txn::new().when(self.is_leader.clone()).when(unchanged);
+        let response = self.client.txn(write.and_then(op)).await?;
+        if !response.succeeded {
+            return Err(Error::NotApplied {
+                message: format!(
+                    "{} was modified concurrently, or leadership was lost",
+                    self.key
+                ),
             });
         }
-        // So the next look at this name does not see an old state.
-        let seen = self.cache.at(answer.revision).await;
+        // Wait for the cache, so that the next reconcile of this name does not see stale state.
+        let seen = self.cache.at(response.revision).await;
         let seen = seen.and_then(|view| view.get(&self.name));
-        self.actual = seen.map_err(|error| Error::Done {
-            message: format!("the cache does not show it: {error}"),
+        self.actual = seen.map_err(|error| Error::BadResponse {
+            message: format!("failed to read the write back from the cache: {error}"),
         })?;
         Ok(())
     }

@@ -1,17 +1,21 @@
-//! Who leads, for those who only want to know.
+//! Observing an election without campaigning.
 
 use std::collections::BTreeMap;
 
+use crate::client::Client;
+use crate::error::Error;
+use crate::keys::Keys;
+use crate::kv::KeyValue;
 use crate::lock::{first, queue};
-use crate::{Client, Error, EventType, KeyValue, Keys, Update, Watch};
+use crate::watch::{EventType, Update, Watch};
 
 impl Client {
-    /// Who leads, or has a lock. The value is what the leader gave to [`campaign`](Client::campaign).
+    /// Returns the current leader or lock holder. The value is the one passed to [`campaign`](Client::campaign).
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
     /// if let Some(leader) = client.leader("elections/web").await? {
-    ///     println!("{} leads", leader.value_str()?);
+    ///     println!("{} is the leader", leader.value_str()?);
     /// }
     /// # Ok(())
     /// # }
@@ -24,15 +28,15 @@ impl Client {
         Ok(candidates.kvs.into_iter().next())
     }
 
-    /// Tells who leads, now and after each change.
+    /// Observes the current leader and every change of leadership.
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
     /// let mut leaders = client.observe("elections/web");
     /// loop {
     ///     match leaders.next().await? {
-    ///         Some(leader) => println!("{} leads", leader.value_str()?),
-    ///         None => println!("nobody leads"),
+    ///         Some(leader) => println!("{} is the leader", leader.value_str()?),
+    ///         None => println!("no leader"),
     ///     }
     /// }
     /// # }
@@ -41,27 +45,27 @@ impl Client {
         Leaders {
             watch: self.list_and_watch(Keys::prefix(queue(name))),
             candidates: BTreeMap::new(),
-            told: None,
+            last_reported: None,
         }
     }
 }
 
-/// The leaders of an election, one after the other. See [`Client::observe`].
+/// The successive leaders of an election. See [`Client::observe`].
 #[derive(Debug)]
 pub struct Leaders {
     watch: Watch,
-    /// By the revision that created their keys: the first one leads.
+    /// Keyed by create revision. The first candidate is the leader.
     candidates: BTreeMap<i64, KeyValue>,
-    /// The last answer.
-    told: Option<Option<KeyValue>>,
+    /// The value last returned by `next`.
+    last_reported: Option<Option<KeyValue>>,
 }
 
 impl Leaders {
-    /// Waits for another leader, for none, or for another value of the same. Leaders that came and went in between may be
-    /// left out. Dropping the future loses nothing.
+    /// Waits until the leader or its value changes, and returns `None` if there is no leader. Short-lived leaders may
+    /// be skipped. This method is cancel safe.
     ///
     /// # Errors
-    /// [`Error::Refused`] if the user may not read the election's keys.
+    /// [`Error::Rejected`] if the user is not permitted to read the election's keys.
     pub async fn next(&mut self) -> Result<Option<KeyValue>, Error> {
         loop {
             match self.watch.next().await? {
@@ -84,8 +88,8 @@ impl Leaders {
                 }
             }
             let leader = self.candidates.values().next().cloned();
-            if self.told.as_ref() != Some(&leader) {
-                self.told = Some(leader.clone());
+            if self.last_reported.as_ref() != Some(&leader) {
+                self.last_reported = Some(leader.clone());
                 return Ok(leader);
             }
         }

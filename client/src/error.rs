@@ -1,149 +1,148 @@
-//! Errors, sorted by what is known about the request. Only this module interprets a gRPC status.
+//! Errors, classified by whether the request was applied. Only this module interprets gRPC statuses.
 
 use std::error::Error as StdError;
 
 use tonic::{ConnectError, Status};
 
-/// The server refused a request for one of these reasons before it proposed it, so nothing happened and another attempt
-/// is harmless. Status codes do not say so: most of these have the same code as lost leaders and timeouts.
+/// Errors that the server returns before proposing a request, so a retry is safe. They are matched by message, because
+/// most share their status code with leader changes and timeouts.
 const NEVER_PROPOSED: [&str; 8] = [
     "etcdserver: too many requests",
     "etcdserver: no leader",
-    // A member without a leader, or one that gives leadership away, drops a proposal itself.
+    // A member that has no leader or is transferring leadership drops the proposal locally.
     "raft proposal dropped",
     "etcdserver: rpc not supported for learner",
-    // The right was judged by old rules, so the command did nothing when it was applied.
+    // The request was authorized against an outdated auth revision, so applying it had no effect.
     "etcdserver: revision of auth store is old",
     "etcdserver: unhealthy cluster",
-    // Other members may have room for a watch.
+    // Another member may have capacity for the watch.
     "holdfast: too many watch streams are open",
     "holdfast: there is no memory for another watcher",
 ];
 const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
-/// If space runs out between proposal and apply, etcd carries the write out and still gives this answer.
+/// If space runs out between proposal and apply, etcd applies the write and still returns this error.
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
-/// What the client, or the server, says of an answer that is too long. By then, the request was carried out.
-const ANSWER_TOO_LONG: [&str; 2] = [
+/// The client's and the server's errors for an oversized response. The request has already been applied.
+const RESPONSE_TOO_LARGE: [&str; 2] = [
     "Error, decoded message length too large",
     "grpc: trying to send message larger than max",
 ];
 
-/// What tonic says if there is no connection that could take a request.
+/// tonic's error when no connection could accept the request.
 const NEVER_SENT: &str = "Service was not ready: ";
-/// What it says if a server of plain HTTP does not have the path of the request. Other codes can come from a proxy that has
-/// passed the request on, so they prove nothing.
-const NO_SUCH_PATH: &str = "while receiving response with status: 404";
+/// tonic's error when a plain HTTP server does not know the request path. Other HTTP statuses may come from a proxy
+/// that has already forwarded the request, so they prove nothing.
+const HTTP_NOT_FOUND: &str = "while receiving response with status: 404";
 
-/// What is known about a request that failed.
+/// Whether a failed request was applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Outcome {
-    /// It was not carried out, and never will be.
-    NotDone,
-    /// It was carried out, although there is no useful answer.
-    Done,
-    /// It may have been carried out, or may still be. Read before you write again.
+    /// The request was not applied and never will be.
+    NotApplied,
+    /// The request was applied, but the response is unusable.
+    Applied,
+    /// The request may have been applied, or may still be. Read before you retry a write.
     Unknown,
 }
 
-/// Why there is no answer. [`outcome`](Error::outcome) says whether the request was carried out.
+/// An error from the client. [`outcome`](Error::outcome) tells whether the request was applied.
 ///
 /// ```
 /// use holdfast_client::{Error, Outcome};
 ///
-/// fn may_be_repeated(error: &Error) -> bool {
-///     error.outcome() == Outcome::NotDone
+/// fn is_safe_to_retry(error: &Error) -> bool {
+///     error.outcome() == Outcome::NotApplied
 /// }
 /// # let message = "etcdserver: leader changed".to_owned();
-/// # assert!(!may_be_repeated(&Error::Unknown { message }));
+/// # assert!(!is_safe_to_retry(&Error::Unknown { message }));
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// An address, a certificate or another setting of this client is wrong: correct it.
+    /// An endpoint, certificate or other client option is invalid.
     #[error("{message}")]
-    Settings {
-        /// What is wrong.
+    Config {
+        /// A description of the problem.
         message: String,
     },
 
-    /// The server said no, and would say no again: change the request. Nothing was written.
-    #[error("refused: {message}")]
-    Refused {
-        /// The kind of refusal.
+    /// The server rejected the request, and retrying it unchanged will not help. Nothing was written.
+    #[error("request rejected: {message}")]
+    Rejected {
+        /// The gRPC status code.
         code: Code,
-        /// The server's words.
+        /// The server's error message.
         message: String,
     },
 
-    /// The server no longer has this part of the history: read the present state and go on from there.
+    /// The requested revision has been compacted. Read the current state and continue from there.
     #[error("the revision has been compacted")]
     Compacted,
 
-    /// Nothing was done, but it may work later. The client has tried until its time was over.
-    #[error("not done: {message}")]
-    NotDone {
-        /// What the server or the connection says.
+    /// The request had no effect but may succeed later. The client has already retried until its timeout.
+    #[error("request not applied: {message}")]
+    NotApplied {
+        /// The error from the server or the transport.
         message: String,
     },
 
-    /// It was done, but the answer cannot be used.
-    #[error("done, but the answer cannot be used: {message}")]
-    Done {
-        /// What is wrong with the answer.
+    /// The request was applied, but the response is unusable.
+    #[error("request applied, but the response is unusable: {message}")]
+    BadResponse {
+        /// A description of the problem.
         message: String,
     },
 
-    /// No answer, or an unclear one: a write may have happened, or may still happen. Read the keys before you send it
-    /// again.
+    /// There was no conclusive response: a write may have been applied, or may still be. Read the keys before retrying.
     #[error("outcome unknown: {message}")]
     Unknown {
-        /// What the server or the connection says.
+        /// The error from the server or the transport.
         message: String,
     },
 
-    /// The lease has ended, and with it the lock or the leadership that it kept. Nothing was written.
-    #[error("the lease has ended")]
+    /// The lease has expired or been revoked, along with any lock or leadership that it held. Nothing was written.
+    #[error("the lease was lost")]
     LeaseLost,
 
-    /// The value of a key is not what the program expects. Nothing was written.
-    #[error("the value of {key} cannot be read: {message}")]
-    Invalid {
+    /// The value of a key cannot be decoded or encoded. Nothing was written.
+    #[error("invalid value for key {key}: {message}")]
+    InvalidValue {
         /// The key.
         key: String,
-        /// What is wrong with its value.
+        /// A description of the problem.
         message: String,
     },
 }
 
-/// The kind of a refusal, as in gRPC.
+/// The gRPC status code of a rejected request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Code {
-    /// The request makes no sense, whatever the state of the store is. A wrong password counts, too.
+    /// The request is invalid regardless of the store's state. This includes a wrong password.
     InvalidArgument,
-    /// There is no such lease or member.
+    /// The lease or member does not exist.
     NotFound,
-    /// It exists already.
+    /// The entity to be created already exists.
     AlreadyExists,
-    /// The user may not do this.
+    /// The user lacks the required permission.
     PermissionDenied,
-    /// Nobody knows who asks: log in.
+    /// The request has no valid credentials.
     Unauthenticated,
-    /// The state of the cluster does not allow it.
+    /// The cluster is not in a state that allows the request.
     FailedPrecondition,
     /// The revision does not exist yet.
     OutOfRange,
-    /// The request, or its answer, is too large.
+    /// The request or its response is too large.
     ResourceExhausted,
-    /// The server does not know this request.
+    /// The server does not implement the request.
     Unimplemented,
-    /// The cluster has found damage in its data, and writes nothing more.
+    /// The cluster has detected data corruption and rejects all writes.
     DataLoss,
 }
 
 impl Code {
-    /// The code of a definite refusal.
-    fn of(code: tonic::Code) -> Option<Code> {
+    /// Converts a code that indicates a definite rejection.
+    fn from_wire(code: tonic::Code) -> Option<Code> {
         Some(match code {
             tonic::Code::InvalidArgument => Code::InvalidArgument,
             tonic::Code::NotFound => Code::NotFound,
@@ -161,74 +160,77 @@ impl Code {
 }
 
 impl Error {
-    /// Whether the request was carried out.
+    /// Returns whether the request was applied.
     pub fn outcome(&self) -> Outcome {
         match self {
-            Error::Done { .. } => Outcome::Done,
+            Error::BadResponse { .. } => Outcome::Applied,
             Error::Unknown { .. } => Outcome::Unknown,
-            _ => Outcome::NotDone,
+            _ => Outcome::NotApplied,
         }
     }
 
-    /// Whether it may work later, without a change to the request.
-    pub(crate) fn is_passing(&self) -> bool {
-        matches!(self, Error::NotDone { .. } | Error::Unknown { .. })
+    /// Returns whether the same request may succeed later.
+    pub(crate) fn is_transient(&self) -> bool {
+        matches!(self, Error::NotApplied { .. } | Error::Unknown { .. })
     }
 
-    /// Decides what the failure of one call means.
+    /// Classifies the status of a failed call.
     ///
-    /// A status with a source was made by this client, from an error of the connection. Its code may look like an answer
-    /// of the server (HTTP/2's ENHANCE_YOUR_CALM becomes ResourceExhausted), but it says nothing about the request. One
-    /// thing is certain: without a connection, the request was never sent.
-    pub(crate) fn of_call(status: &Status) -> Error {
+    /// A status with a source was synthesized by this client from a transport error. Its code may look like a server
+    /// response (HTTP/2's ENHANCE_YOUR_CALM becomes ResourceExhausted), but it reveals nothing about the request. Only
+    /// a failure to connect proves that the request was never sent.
+    pub(crate) fn from_status(status: &Status) -> Error {
         if let Some(source) = StdError::source(status) {
             let message = chain(status.message(), source);
             return if was_never_connected(source) {
-                Error::NotDone { message }
+                Error::NotApplied { message }
             } else {
                 Error::Unknown { message }
             };
         }
         let message = status.message().to_owned();
         if was_never_sent(status) {
-            return Error::NotDone { message };
+            return Error::NotApplied { message };
         }
-        if message.contains(NO_SUCH_PATH) {
-            let message = format!("this is no port for clients of etcd: {message}");
-            return Error::Settings { message };
+        if message.contains(HTTP_NOT_FOUND) {
+            let message = format!("not an etcd client port: {message}");
+            return Error::Config { message };
         }
         if message == COMPACTED {
             return Error::Compacted;
         }
         if NEVER_PROPOSED.contains(&&*message) {
-            return Error::NotDone { message };
+            return Error::NotApplied { message };
         }
-        if ANSWER_TOO_LONG.iter().any(|text| message.starts_with(text)) {
-            return Error::Done { message };
+        if RESPONSE_TOO_LARGE
+            .iter()
+            .any(|text| message.starts_with(text))
+        {
+            return Error::BadResponse { message };
         }
-        match Code::of(status.code()) {
-            Some(code) if message != NO_SPACE => Error::Refused { code, message },
-            // Unavailable belongs here, too: a leader can be lost after it accepted the request.
+        match Code::from_wire(status.code()) {
+            Some(code) if message != NO_SPACE => Error::Rejected { code, message },
+            // This includes Unavailable: a leader can fail after accepting the request.
             _ => Error::Unknown { message },
         }
     }
 
-    /// No answer in time.
+    /// Returns the error for a request that timed out.
     pub(crate) fn timeout() -> Error {
         Error::Unknown {
-            message: "no answer in time".to_owned(),
+            message: "request timed out".to_owned(),
         }
     }
 
-    /// An answer that etcd's protocol does not allow.
-    pub(crate) fn protocol(what: &str) -> Error {
-        Error::Done {
-            message: format!("not the etcd protocol: {what}"),
+    /// Returns the error for a response that violates etcd's protocol.
+    pub(crate) fn protocol(detail: &str) -> Error {
+        Error::BadResponse {
+            message: format!("etcd protocol violation: {detail}"),
         }
     }
 }
 
-/// The text of an error and its causes, each said once.
+/// Formats an error and its sources, omitting repeated messages.
 pub(crate) fn chain(text: &str, source: &(dyn StdError + 'static)) -> String {
     let mut text = text.to_owned();
     let mut cause = Some(source);
@@ -242,7 +244,7 @@ pub(crate) fn chain(text: &str, source: &(dyn StdError + 'static)) -> String {
     text
 }
 
-/// Whether this client had no connection that could take the request.
+/// Returns whether the request failed because no connection could accept it.
 pub(crate) fn was_never_sent(status: &Status) -> bool {
     status.message().starts_with(NEVER_SENT)
 }
@@ -264,16 +266,16 @@ mod tests {
 
     use super::*;
 
-    fn of(code: tonic::Code, message: &str) -> Error {
-        Error::of_call(&Status::new(code, message))
+    fn classify(code: tonic::Code, message: &str) -> Error {
+        Error::from_status(&Status::new(code, message))
     }
 
     #[test]
-    fn a_refusal_keeps_its_code_and_message() {
+    fn rejection_keeps_its_code_and_message() {
         let message = "etcdserver: key is not provided".to_owned();
         assert_eq!(
-            of(tonic::Code::InvalidArgument, &message),
-            Error::Refused {
+            classify(tonic::Code::InvalidArgument, &message),
+            Error::Rejected {
                 code: Code::InvalidArgument,
                 message
             }
@@ -282,13 +284,16 @@ mod tests {
 
     #[test]
     fn a_compacted_and_a_future_revision_are_different_errors() {
-        assert_eq!(of(tonic::Code::OutOfRange, COMPACTED), Error::Compacted);
+        assert_eq!(
+            classify(tonic::Code::OutOfRange, COMPACTED),
+            Error::Compacted
+        );
         let future = "etcdserver: mvcc: required revision is a future revision";
-        let future = of(tonic::Code::OutOfRange, future);
+        let future = classify(tonic::Code::OutOfRange, future);
         assert!(
             matches!(
                 future,
-                Error::Refused {
+                Error::Rejected {
                     code: Code::OutOfRange,
                     ..
                 }
@@ -298,9 +303,9 @@ mod tests {
     }
 
     #[test]
-    fn only_what_was_never_proposed_counts_as_not_done() {
+    fn only_errors_before_proposal_are_not_applied() {
         for (code, message) in [
-            // Holdfast's code, and that of older versions of etcd.
+            // The code used by Holdfast, then the one used by older versions of etcd.
             (
                 tonic::Code::ResourceExhausted,
                 "etcdserver: too many requests",
@@ -313,9 +318,9 @@ mod tests {
                 "etcdserver: rpc not supported for learner",
             ),
         ] {
-            let error = of(code, message);
-            assert!(error.is_passing(), "{error:?}");
-            assert_eq!(error.outcome(), Outcome::NotDone, "{message}");
+            let error = classify(code, message);
+            assert!(error.is_transient(), "{error:?}");
+            assert_eq!(error.outcome(), Outcome::NotApplied, "{message}");
         }
         for (code, message) in [
             (tonic::Code::Unavailable, "etcdserver: leader changed"),
@@ -326,40 +331,44 @@ mod tests {
             (tonic::Code::Internal, ""),
             (tonic::Code::Cancelled, ""),
         ] {
-            assert_eq!(of(code, message).outcome(), Outcome::Unknown, "{message}");
+            assert_eq!(
+                classify(code, message).outcome(),
+                Outcome::Unknown,
+                "{message}"
+            );
         }
     }
 
     #[test]
-    fn only_a_path_that_does_not_exist_proves_that_plain_http_did_nothing() {
-        let told = |status: &str| {
+    fn only_http_404_means_not_applied() {
+        let outcome = |status: &str| {
             let text = "protocol error: received message with invalid compression flag: 123 (valid flags are 0 and 1) \
                         while receiving response with status: ";
-            of(tonic::Code::Internal, &format!("{text}{status}")).outcome()
+            classify(tonic::Code::Internal, &format!("{text}{status}")).outcome()
         };
-        assert_eq!(told("404 Not Found"), Outcome::NotDone);
-        assert_eq!(told("408 Request Timeout"), Outcome::Unknown);
+        assert_eq!(outcome("404 Not Found"), Outcome::NotApplied);
+        assert_eq!(outcome("408 Request Timeout"), Outcome::Unknown);
     }
 
     #[test]
-    fn a_request_whose_answer_is_too_long_was_carried_out() {
+    fn oversized_response_means_applied() {
         let message = "grpc: trying to send message larger than max (3 vs. 2)";
-        let error = of(tonic::Code::ResourceExhausted, message);
-        assert_eq!(error.outcome(), Outcome::Done);
+        let error = classify(tonic::Code::ResourceExhausted, message);
+        assert_eq!(error.outcome(), Outcome::Applied);
     }
 
     #[test]
-    fn a_broken_connection_says_nothing_about_the_request() {
+    fn transport_error_means_unknown_outcome() {
         let mut status = Status::new(tonic::Code::ResourceExhausted, "h2 protocol error");
         status.set_source(Arc::new(std::io::Error::other("calm down")));
         assert_eq!(
-            Error::of_call(&status),
+            Error::from_status(&status),
             Error::Unknown {
                 message: "h2 protocol error: calm down".to_owned()
             }
         );
         let refused = std::io::Error::from(std::io::ErrorKind::ConnectionRefused);
         status.set_source(Arc::new(ConnectError(Box::new(refused))));
-        assert_eq!(Error::of_call(&status).outcome(), Outcome::NotDone);
+        assert_eq!(Error::from_status(&status).outcome(), Outcome::NotApplied);
     }
 }

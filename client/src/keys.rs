@@ -1,18 +1,18 @@
-//! Selects keys. Builds the wire's pair of `key` and `range_end`, so that it means what the caller asked for.
+//! Key ranges, and their encoding as etcd's `key` and `range_end`.
 
 use bytes::Bytes;
 
-/// As `range_end` on the wire: up to the end of the key space.
-const OPEN: Bytes = Bytes::from_static(b"\0");
-/// The first key that can exist.
-const FIRST: Bytes = Bytes::from_static(b"\0");
-/// An interval without keys. An empty `range_end` cannot say this: on the wire it means a single key.
-const NONE: Keys = Keys {
+/// The `range_end` that means "to the end of the key space".
+const OPEN_END: Bytes = Bytes::from_static(b"\0");
+/// The smallest possible key.
+const MIN_KEY: Bytes = Bytes::from_static(b"\0");
+/// An empty range. An empty `range_end` cannot express this, because it selects a single key.
+const EMPTY_RANGE: Keys = Keys {
     key: Bytes::from_static(b"\0\0"),
     range_end: Bytes::from_static(b"\0\0"),
 };
 
-/// One key, or an interval of keys in byte order. Strings and bytes convert into a single key.
+/// A single key or a range of keys in byte order. Strings and bytes convert into a single key.
 ///
 /// ```
 /// use holdfast_client::Keys;
@@ -30,20 +30,20 @@ pub struct Keys {
 }
 
 impl Keys {
-    /// The keys that begin with `prefix`.
+    /// Selects the keys that start with `prefix`.
     pub fn prefix(prefix: impl Into<Vec<u8>>) -> Keys {
         let prefix = bytes(prefix);
         if prefix.is_empty() {
             return Keys::all();
         }
-        // The end of the range: raise the last byte that is not 0xff by one, and cut off the bytes after it.
+        // Increment the last byte that is not 0xff and drop the bytes after it.
         let range_end = match prefix.iter().rposition(|byte| *byte != 0xff) {
             Some(position) => {
                 let mut end = prefix[..=position].to_vec();
                 end[position] += 1;
                 Bytes::from(end)
             }
-            None => OPEN,
+            None => OPEN_END,
         };
         Keys {
             key: prefix,
@@ -51,11 +51,11 @@ impl Keys {
         }
     }
 
-    /// The keys from `start` up to `end`; `end` itself is not included.
+    /// Selects the keys in the half-open range `[start, end)`.
     pub fn range(start: impl Into<Vec<u8>>, end: impl Into<Vec<u8>>) -> Keys {
         let (start, end) = (first_if_empty(start), bytes(end));
         if end <= start {
-            return NONE;
+            return EMPTY_RANGE;
         }
         Keys {
             key: start,
@@ -63,23 +63,23 @@ impl Keys {
         }
     }
 
-    /// `start` and every key after it.
+    /// Selects all keys greater than or equal to `start`.
     pub fn from_key(start: impl Into<Vec<u8>>) -> Keys {
         Keys {
             key: first_if_empty(start),
-            range_end: OPEN,
+            range_end: OPEN_END,
         }
     }
 
-    /// Every key.
+    /// Selects all keys.
     pub fn all() -> Keys {
         Keys {
-            key: FIRST,
-            range_end: OPEN,
+            key: MIN_KEY,
+            range_end: OPEN_END,
         }
     }
 
-    /// The pair `key`, `range_end` of the wire.
+    /// Returns the `key` and `range_end` fields for a request.
     #[doc(hidden)]
     pub fn into_wire(self) -> (Bytes, Bytes) {
         (self.key, self.range_end)
@@ -127,10 +127,10 @@ impl From<Vec<u8>> for Keys {
 
 fn first_if_empty(key: impl Into<Vec<u8>>) -> Bytes {
     let key = bytes(key);
-    if key.is_empty() { FIRST } else { key }
+    if key.is_empty() { MIN_KEY } else { key }
 }
 
-/// Whatever a caller may give as a key or value, as it is sent.
+/// Converts a caller's key or value to `Bytes`.
 pub(crate) fn bytes(from: impl Into<Vec<u8>>) -> Bytes {
     let from: Vec<u8> = from.into();
     from.into()

@@ -1,4 +1,4 @@
-//! A client of the Kubernetes API that knows all members.
+//! A Kubernetes API client with failover between members.
 
 use std::error::Error as StdError;
 use std::sync::Arc;
@@ -11,18 +11,19 @@ use kube::client::{Body, ClientBuilder};
 use kube::config::{InferConfigError, KubeconfigError};
 use kube::{Client, Config};
 
-use crate::{Endpoints, Error};
+use crate::error::Error;
+use crate::options::Endpoints;
 
-/// How long a member may take to accept a connection.
+/// The timeout for connecting to a member.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A `kube::Client` (of kube 5) that goes on with another member when one is away. `servers` are the addresses of the
-/// members' APIs (`https://10.0.0.1:6443`); the user and the certificates come from the kubeconfig, as always.
+/// Creates a `kube::Client` (kube 5) that fails over between members. `servers` are the members' Kubernetes API URLs
+/// (`https://10.0.0.1:6443`). Credentials and certificates come from the kubeconfig.
 ///
-/// Requests go to one member until it fails. Reads are sent again then; a write only if there was no connection, so that it
-/// cannot have happened. A watch of `kube::runtime` begins again by itself, with the next member.
+/// Requests go to one member until it fails. Reads are then retried; writes only if the connection could not be
+/// established, so that they cannot have been applied. A `kube::runtime` watcher restarts on the next member.
 ///
-/// As always with `kube`, your program says which Kubernetes it knows, by a feature of `k8s-openapi` such as `v1_37`.
+/// As usual with `kube`, your program selects a Kubernetes version with a `k8s-openapi` feature such as `v1_37`.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -33,29 +34,29 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// ```
 ///
 /// # Errors
-/// [`Error::Settings`] if there is no usable kubeconfig, or if an address is none.
+/// [`Error::Config`] if there is no usable kubeconfig or a URL is invalid.
 pub async fn kube(servers: impl Into<Endpoints>) -> Result<Client, Error> {
     let Endpoints(servers) = servers.into();
-    let config = Config::infer().await.map_err(unusable)?;
+    let config = Config::infer().await.map_err(kubeconfig_error)?;
     let namespace = config.default_namespace.clone();
     let mut members = Vec::new();
     for server in servers {
         let mut config = config.clone();
-        config.cluster_url = server.parse().map_err(|error| wrong(&error))?;
+        config.cluster_url = server.parse().map_err(|error| config_error(&error))?;
         config.connect_timeout = Some(CONNECT_TIMEOUT);
-        // It would repeat writes that may have happened, and go on with the same member for minutes.
+        // kube's own retries would repeat writes that may have been applied, and stay on the same member for minutes.
         config.default_retry = false;
-        let client = ClientBuilder::try_from(config).map_err(|error| wrong(&error))?;
+        let client = ClientBuilder::try_from(config).map_err(|error| config_error(&error))?;
         members.push(client.build());
     }
     if members.is_empty() {
-        return Err(Error::Settings {
-            message: "no address was given".to_owned(),
+        return Err(Error::Config {
+            message: "no endpoints were provided".to_owned(),
         });
     }
-    let members = Arc::new(Members {
+    let members = Arc::new(Failover {
         list: members,
-        turn: AtomicUsize::new(0),
+        cursor: AtomicUsize::new(0),
     });
     let service = tower::service_fn(move |request| {
         let members = members.clone();
@@ -64,51 +65,52 @@ pub async fn kube(servers: impl Into<Endpoints>) -> Result<Client, Error> {
     Ok(Client::new(service, namespace))
 }
 
-fn unusable(error: InferConfigError) -> Error {
+fn kubeconfig_error(error: InferConfigError) -> Error {
     let cause = error.source().and_then(|cause| cause.downcast_ref());
     if let Some(KubeconfigError::Parse(_)) = cause {
-        // Its text quotes the lines around the mistake, which may have a token.
-        let message = "the kubeconfig cannot be read; `kubectl config view` says why".to_owned();
-        return Error::Settings { message };
+        // The parse error quotes the surrounding lines, which may contain a token.
+        let message =
+            "failed to parse the kubeconfig; run `kubectl config view` for details".to_owned();
+        return Error::Config { message };
     }
-    wrong(&error)
+    config_error(&error)
 }
 
-fn wrong(error: &(dyn StdError + 'static)) -> Error {
-    let message = crate::error::chain("the kubeconfig cannot be used", error);
-    Error::Settings { message }
+fn config_error(error: &(dyn StdError + 'static)) -> Error {
+    let message = crate::error::chain("invalid kubeconfig", error);
+    Error::Config { message }
 }
 
-struct Members {
+struct Failover {
     list: Vec<Client>,
-    /// The member that is asked, as a count of all failures.
-    turn: AtomicUsize,
+    /// The number of failovers so far. Modulo the number of members, it selects the current one.
+    cursor: AtomicUsize,
 }
 
-impl Members {
+impl Failover {
     async fn send(&self, request: Request<Body>) -> Result<Response<Body>, kube::Error> {
         let (parts, body) = request.into_parts();
         let body = body.collect_bytes().await?;
         let is_read = [Method::GET, Method::HEAD].contains(&parts.method);
-        let mut left = self.list.len();
+        let mut remaining = self.list.len();
         loop {
-            let turn = self.turn.load(Ordering::Relaxed);
+            let cursor = self.cursor.load(Ordering::Relaxed);
             let request = Request::from_parts(parts.clone(), Body::from(body.clone()));
-            let answer = self.list[turn % self.list.len()].send(request).await;
-            left -= 1;
-            let may_repeat = match &answer {
-                // This member has no leader, or is about to stop.
-                Ok(answer) if answer.status().is_server_error() => is_read,
-                Ok(_) => return answer,
+            let response = self.list[cursor % self.list.len()].send(request).await;
+            remaining -= 1;
+            let may_retry = match &response {
+                // This member has no leader or is shutting down.
+                Ok(response) if response.status().is_server_error() => is_read,
+                Ok(_) => return response,
                 Err(error) => is_read || was_never_connected(error),
             };
-            // Unless another request has noticed it already.
-            let next = turn.wrapping_add(1);
-            let _ = self
-                .turn
-                .compare_exchange(turn, next, Ordering::Relaxed, Ordering::Relaxed);
-            if left == 0 || !may_repeat {
-                return answer;
+            // Advance to the next member, unless another request already has.
+            let next = cursor.wrapping_add(1);
+            let _ =
+                self.cursor
+                    .compare_exchange(cursor, next, Ordering::Relaxed, Ordering::Relaxed);
+            if remaining == 0 || !may_retry {
+                return response;
             }
         }
     }
@@ -117,8 +119,8 @@ impl Members {
 fn was_never_connected(error: &(dyn StdError + 'static)) -> bool {
     let mut cause = Some(error);
     while let Some(error) = cause {
-        let error_of_client = error.downcast_ref::<legacy::Error>();
-        if error_of_client.is_some_and(legacy::Error::is_connect) {
+        let client_error = error.downcast_ref::<legacy::Error>();
+        if client_error.is_some_and(legacy::Error::is_connect) {
             return true;
         }
         cause = error.source();

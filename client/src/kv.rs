@@ -1,4 +1,4 @@
-//! Reading and writing keys, and compaction: one request, one answer.
+//! The KV API: range, put, delete and compact.
 
 use std::str;
 
@@ -6,20 +6,20 @@ use bytes::Bytes;
 use holdfast_proto::etcd::etcdserverpb::kv_client::KvClient;
 use holdfast_proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
 use holdfast_proto::etcd::etcdserverpb::{
-    CompactionRequest, DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse,
+    self as wire, CompactionRequest, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
     RangeRequest, RangeResponse, ResponseHeader,
 };
 use holdfast_proto::etcd::mvccpb;
 use serde::de::DeserializeOwned;
 use tonic::transport::Channel;
 
-use crate::client::MESSAGE_BYTES;
-use crate::keys::bytes;
-use crate::{Client, Error, Keys};
+use crate::client::{Client, MAX_MESSAGE_BYTES};
+use crate::error::Error;
+use crate::keys::{Keys, bytes};
 
-/// One version of one key.
+/// One version of a key.
 ///
-/// Its bytes are a part of the whole answer: copy what you keep for long.
+/// The bytes share the buffer of the entire response, so copy them if you keep them for long.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyValue {
     /// The key.
@@ -30,14 +30,14 @@ pub struct KeyValue {
     pub create_revision: i64,
     /// The revision of this version.
     pub mod_revision: i64,
-    /// How often the key was written since it was created: 1 for a new key.
+    /// The number of writes since the key was created, starting at 1.
     pub version: i64,
-    /// The lease with which the key ends; 0 if there is none.
+    /// The ID of the attached lease, or 0.
     pub lease: i64,
 }
 
 impl KeyValue {
-    pub(crate) fn of(wire: mvccpb::KeyValue) -> KeyValue {
+    pub(crate) fn from_wire(wire: mvccpb::KeyValue) -> KeyValue {
         KeyValue {
             key: wire.key,
             value: wire.value,
@@ -48,27 +48,27 @@ impl KeyValue {
         }
     }
 
-    pub(crate) fn all_of(wire: Vec<mvccpb::KeyValue>) -> Vec<KeyValue> {
-        wire.into_iter().map(KeyValue::of).collect()
+    pub(crate) fn from_wire_list(wire: Vec<mvccpb::KeyValue>) -> Vec<KeyValue> {
+        wire.into_iter().map(KeyValue::from_wire).collect()
     }
 
-    /// The key as text.
+    /// Returns the key as a string.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if it is no UTF-8.
+    /// [`Error::InvalidValue`] if it is not UTF-8.
     pub fn key_str(&self) -> Result<&str, Error> {
         str::from_utf8(&self.key).map_err(|error| self.invalid(&error))
     }
 
-    /// The value as text.
+    /// Returns the value as a string.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if it is no UTF-8.
+    /// [`Error::InvalidValue`] if it is not UTF-8.
     pub fn value_str(&self) -> Result<&str, Error> {
         str::from_utf8(&self.value).map_err(|error| self.invalid(&error))
     }
 
-    /// The value, read from JSON.
+    /// Deserializes the value from JSON.
     ///
     /// ```
     /// use holdfast_client::KeyValue;
@@ -79,37 +79,38 @@ impl KeyValue {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Invalid`] if it is something else.
+    /// [`Error::InvalidValue`] if deserialization fails.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, Error> {
         serde_json::from_slice(&self.value).map_err(|error| self.invalid(&error))
     }
 
     fn invalid(&self, error: &dyn std::error::Error) -> Error {
-        Error::Invalid {
+        Error::InvalidValue {
             key: self.key.escape_ascii().to_string(),
             message: error.to_string(),
         }
     }
 }
 
-/// How to read. The default reads all keys at the newest revision, in their order, and sees every acknowledged write.
+/// Options for reading keys. The default is a linearizable read of all matching keys at the latest revision, sorted by
+/// key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ListOptions {
-    /// The most keys to return; 0 for all.
+    /// The maximum number of keys to return, or 0 for no limit.
     pub limit: i64,
-    /// Revision to read at; 0 for the newest.
+    /// The revision to read at, or 0 for the latest.
     pub revision: i64,
-    /// Read one member's own state without asking the others: faster, but possibly out of date.
+    /// Reads a member's local state without contacting the others. Faster, but possibly stale.
     pub serializable: bool,
-    /// Leave the values out.
+    /// Omits the values.
     pub keys_only: bool,
-    /// Leave the keys out too.
+    /// Returns only the count.
     pub count_only: bool,
-    /// The order, which also decides which keys a limit leaves out.
+    /// The sort order, which is applied before the limit.
     pub order: Order,
 }
 
-/// The order of a list.
+/// The sort order of a list.
 ///
 /// ```no_run
 /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -122,67 +123,67 @@ pub struct ListOptions {
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Order {
-    /// By key.
+    /// Ascending by key.
     #[default]
     Key,
-    /// By key, the last one first.
+    /// Descending by key.
     KeyDescending,
-    /// The key that was created first comes first.
+    /// Ascending by create revision.
     OldestFirst,
-    /// The key that was created last comes first.
+    /// Descending by create revision.
     NewestFirst,
-    /// The key that was written last comes first.
+    /// Descending by mod revision.
     LastWrittenFirst,
 }
 
-/// Keys as they were at one revision.
+/// The result of reading keys at one revision.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct List {
-    /// The newest revision of the store at the time of the read, even if an older revision was read.
+    /// The store's current revision at the time of the read, even if an older revision was requested.
     pub revision: i64,
     /// The keys.
     pub kvs: Vec<KeyValue>,
-    /// How many keys match, including those that the limit left out.
+    /// The number of matching keys, ignoring the limit.
     pub count: i64,
-    /// Whether the limit left keys out.
+    /// Whether the limit truncated the result.
     pub more: bool,
 }
 
-/// How to write.
+/// Options for writing a key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PutOptions {
-    /// The lease with which the key ends; 0 for none.
+    /// The ID of the lease to attach, or 0 for none.
     pub lease: i64,
-    /// Answer with the previous version.
+    /// Returns the previous version of the key.
     pub prev_kv: bool,
-    /// Keep the value that is there, and change only the lease.
+    /// Keeps the current value and changes only the lease.
     pub ignore_value: bool,
-    /// Keep the lease that is there.
+    /// Keeps the current lease.
     pub ignore_lease: bool,
 }
 
-/// What a write did.
+/// The result of a put.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Written {
-    /// The revision that it made.
+pub struct PutResponse {
+    /// The revision of the write.
     pub revision: i64,
-    /// The previous version, if [`PutOptions::prev_kv`] asked for it and there was one.
+    /// The previous version, if it existed and [`PutOptions::prev_kv`] was set.
     pub prev_kv: Option<KeyValue>,
 }
 
-/// What a deletion did.
+/// The result of a delete.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Deleted {
-    /// The revision that the deletion made; the current one if there was nothing to delete.
+pub struct DeleteResponse {
+    /// The revision of the deletion, or the current revision if nothing was deleted.
     pub revision: i64,
-    /// How many keys were deleted.
+    /// The number of deleted keys.
     pub deleted: i64,
-    /// What was deleted, if that was asked for.
+    /// The deleted keys and values, if requested.
     pub prev_kvs: Vec<KeyValue>,
 }
 
 impl Client {
-    /// Reads one key, as it is now.
+    /// Reads the current version of a key.
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -194,13 +195,13 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Refused`] for an empty key; see [`Error`] for the rest.
+    /// [`Error::Rejected`] for an empty key; see [`Error`] for the rest.
     pub async fn get(&self, key: impl Into<Vec<u8>>) -> Result<Option<KeyValue>, Error> {
         let list = self.list(bytes(key)).await?;
         Ok(list.kvs.into_iter().next())
     }
 
-    /// Reads keys, as they are now, in order.
+    /// Reads the current versions of a range of keys, sorted by key.
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -219,7 +220,7 @@ impl Client {
         self.list_with(keys, ListOptions::default()).await
     }
 
-    /// Reads keys in another way.
+    /// Reads a range of keys with options.
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -233,17 +234,17 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Compacted`] or [`Error::Refused`] if `options` name a revision too old or too new.
+    /// [`Error::Compacted`] if the requested revision is compacted, [`Error::Rejected`] if it is in the future.
     pub async fn list_with(
         &self,
         keys: impl Into<Keys>,
         options: ListOptions,
     ) -> Result<List, Error> {
-        let answer = self.range(range_request(keys.into(), options)).await?;
-        Ok(List::of(answer))
+        let response = self.range(range_request(keys.into(), options)).await?;
+        Ok(List::from_wire(response))
     }
 
-    /// Writes a key, and returns the revision that this made.
+    /// Writes a key and returns the revision of the write.
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -263,14 +264,14 @@ impl Client {
         Ok(written.revision)
     }
 
-    /// Writes a key in another way, such as one that ends with a lease.
+    /// Writes a key with options, for example to attach a lease.
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
     /// use std::time::Duration;
     /// use holdfast_client::PutOptions;
     ///
-    /// // The key is there for as long as this program runs.
+    /// // The key exists for as long as this program runs.
     /// let lease = client.lease(Duration::from_secs(10)).await?;
     /// let options = PutOptions { lease: lease.id(), ..PutOptions::default() };
     /// client.put_with("workers/7", "10.0.0.7:80", options).await?;
@@ -285,13 +286,13 @@ impl Client {
         key: impl Into<Vec<u8>>,
         value: impl Into<Vec<u8>>,
         options: PutOptions,
-    ) -> Result<Written, Error> {
+    ) -> Result<PutResponse, Error> {
         let request = put_request(bytes(key), bytes(value), options);
         let put = |channel, request| async move { kv(channel).put(request).await };
-        Ok(Written::of(self.write(request, put).await?))
+        Ok(PutResponse::from_wire(self.write(request, put).await?))
     }
 
-    /// Deletes keys, all at one revision.
+    /// Deletes keys atomically.
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -305,12 +306,12 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// After [`Error::Unknown`] the keys may be gone.
-    pub async fn delete(&self, keys: impl Into<Keys>) -> Result<Deleted, Error> {
+    /// After [`Error::Unknown`] the keys may have been deleted.
+    pub async fn delete(&self, keys: impl Into<Keys>) -> Result<DeleteResponse, Error> {
         self.delete_range(delete_request(keys.into(), false)).await
     }
 
-    /// Deletes keys, and answers with what they were.
+    /// Deletes keys and returns their previous values.
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -322,17 +323,19 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// After [`Error::Unknown`] the keys may be gone.
-    pub async fn take(&self, keys: impl Into<Keys>) -> Result<Deleted, Error> {
+    /// After [`Error::Unknown`] the keys may have been deleted.
+    pub async fn take(&self, keys: impl Into<Keys>) -> Result<DeleteResponse, Error> {
         self.delete_range(delete_request(keys.into(), true)).await
     }
 
-    async fn delete_range(&self, request: DeleteRangeRequest) -> Result<Deleted, Error> {
+    async fn delete_range(&self, request: DeleteRangeRequest) -> Result<DeleteResponse, Error> {
         let delete = |channel, request| async move { kv(channel).delete_range(request).await };
-        Ok(Deleted::of(self.write(request, delete).await?))
+        Ok(DeleteResponse::from_wire(
+            self.write(request, delete).await?,
+        ))
     }
 
-    /// Removes the history before revision `at`. The state at `at` itself stays readable.
+    /// Compacts the history before revision `at`. Revision `at` itself remains readable.
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -343,7 +346,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Compacted`] if that has been done already, [`Error::Refused`] if `at` is in the future.
+    /// [`Error::Compacted`] if `at` is already compacted, [`Error::Rejected`] if it is in the future.
     pub async fn compact(&self, at: i64) -> Result<(), Error> {
         let request = CompactionRequest {
             revision: at,
@@ -359,9 +362,9 @@ impl Client {
     }
 }
 
-/// The KV service of one member.
+/// Returns the KV service client for a channel.
 pub(crate) fn kv(channel: Channel) -> KvClient<Channel> {
-    KvClient::new(channel).max_decoding_message_size(MESSAGE_BYTES)
+    KvClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES)
 }
 
 pub(crate) fn range_request(keys: Keys, options: ListOptions) -> RangeRequest {
@@ -407,37 +410,37 @@ pub(crate) fn delete_request(keys: Keys, prev_kv: bool) -> DeleteRangeRequest {
     }
 }
 
-/// The revision of an answer. Only an answer from inside a transaction may come without a header.
+/// Returns the revision of a response header. Only responses nested in a transaction may lack one.
 pub(crate) fn revision(header: &Option<ResponseHeader>) -> i64 {
     header.as_ref().map_or(0, |header| header.revision)
 }
 
 impl List {
-    pub(crate) fn of(answer: RangeResponse) -> List {
+    pub(crate) fn from_wire(response: RangeResponse) -> List {
         List {
-            revision: revision(&answer.header),
-            kvs: KeyValue::all_of(answer.kvs),
-            count: answer.count,
-            more: answer.more,
+            revision: revision(&response.header),
+            kvs: KeyValue::from_wire_list(response.kvs),
+            count: response.count,
+            more: response.more,
         }
     }
 }
 
-impl Written {
-    pub(crate) fn of(answer: PutResponse) -> Written {
-        Written {
-            revision: revision(&answer.header),
-            prev_kv: answer.prev_kv.map(KeyValue::of),
+impl PutResponse {
+    pub(crate) fn from_wire(response: wire::PutResponse) -> PutResponse {
+        PutResponse {
+            revision: revision(&response.header),
+            prev_kv: response.prev_kv.map(KeyValue::from_wire),
         }
     }
 }
 
-impl Deleted {
-    pub(crate) fn of(answer: DeleteRangeResponse) -> Deleted {
-        Deleted {
-            revision: revision(&answer.header),
-            deleted: answer.deleted,
-            prev_kvs: KeyValue::all_of(answer.prev_kvs),
+impl DeleteResponse {
+    pub(crate) fn from_wire(response: DeleteRangeResponse) -> DeleteResponse {
+        DeleteResponse {
+            revision: revision(&response.header),
+            deleted: response.deleted,
+            prev_kvs: KeyValue::from_wire_list(response.prev_kvs),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Leases: keys that end with them, and a guard that keeps a lease alive.
+//! Leases, and a guard that keeps a lease alive.
 
 use std::time::Duration;
 
@@ -13,31 +13,31 @@ use tokio::time::{Instant, sleep_until};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
-use crate::client::MESSAGE_BYTES;
+use crate::client::{Client, MAX_MESSAGE_BYTES};
+use crate::error::Error;
 use crate::task::Task;
-use crate::{Client, Error};
 
-/// How often a lease is renewed in its time to live.
-const RENEWALS: u32 = 3;
-/// The pause after a renewal that failed.
-const PAUSE: Duration = Duration::from_millis(100);
+/// The number of keep-alives sent per TTL.
+const KEEP_ALIVES_PER_TTL: u32 = 3;
+/// The delay after a failed keep-alive.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// A lease, as the server sees it.
+/// The server's view of a lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeaseStatus {
-    /// The time that is left.
+    /// The remaining TTL.
     pub ttl: Duration,
-    /// The time that each renewal gives.
+    /// The TTL that each keep-alive restores.
     pub granted_ttl: Duration,
-    /// The keys that end with the lease.
+    /// The keys attached to the lease.
     pub keys: Vec<Vec<u8>>,
 }
 
 impl Client {
-    /// Makes a lease and keeps it alive for as long as the [`Lease`] is there. Keys that were written with it end with it
-    /// ([`PutOptions::lease`](crate::PutOptions::lease)).
+    /// Grants a lease and keeps it alive until the [`Lease`] is dropped. Keys attached to it with
+    /// [`PutOptions::lease`](crate::PutOptions::lease) are deleted when it expires.
     ///
-    /// The server counts in seconds, and may make the lease longer than `ttl`.
+    /// The TTL is rounded up to seconds, and the server may extend it further.
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -46,27 +46,27 @@ impl Client {
     /// let lease = client.lease(Duration::from_secs(10)).await?;
     /// println!("lease {:x}", lease.id());
     /// lease.lost().await;
-    /// println!("the cluster was away for too long");
+    /// println!("the lease may have expired");
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
-    /// See [`Error`]. After [`Error::Unknown`] there may be a lease that nobody renews.
+    /// See [`Error`]. After [`Error::Unknown`] a lease may have been granted; it expires after its TTL.
     pub async fn lease(&self, ttl: Duration) -> Result<Lease, Error> {
-        let asked = Instant::now();
+        let sent_at = Instant::now();
         let (id, ttl) = self.grant(ttl).await?;
-        let (until, known) = watch::channel(asked + ttl);
+        let (expiry, expiry_receiver) = watch::channel(sent_at + ttl);
         Ok(Lease {
             client: self.clone(),
             id,
-            until: known,
-            _renewal: Task::spawn(renew(self.clone(), id, ttl, until)),
+            expiry: expiry_receiver,
+            _renewal: Task::spawn(renew(self.clone(), id, ttl, expiry)),
         })
     }
 
-    /// Makes a lease that ends after `ttl`, unless somebody renews it ([`lease_keep_alive`](Client::lease_keep_alive)).
-    /// Returns its id.
+    /// Grants a lease and returns its ID. It expires after `ttl` unless renewed with
+    /// [`lease_keep_alive`](Client::lease_keep_alive).
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -81,65 +81,65 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// See [`Error`]. After [`Error::Unknown`] there may be a lease that nobody renews.
+    /// See [`Error`]. After [`Error::Unknown`] a lease may have been granted; it expires after its TTL.
     pub async fn lease_grant(&self, ttl: Duration) -> Result<i64, Error> {
         Ok(self.grant(ttl).await?.0)
     }
 
     async fn grant(&self, ttl: Duration) -> Result<(i64, Duration), Error> {
-        let whole = ttl.as_secs() + u64::from(ttl.subsec_nanos() > 0);
+        let ttl_seconds = ttl.as_secs() + u64::from(ttl.subsec_nanos() > 0);
         let request = LeaseGrantRequest {
-            ttl: i64::try_from(whole).unwrap_or(i64::MAX),
+            ttl: i64::try_from(ttl_seconds).unwrap_or(i64::MAX),
             id: 0,
         };
         let grant = |channel, request| async move { leases(channel).lease_grant(request).await };
-        let answer = self.write(request, grant).await?;
-        Ok((answer.id, seconds(answer.ttl)))
+        let response = self.write(request, grant).await?;
+        Ok((response.id, seconds(response.ttl)))
     }
 
-    /// Ends a lease, and deletes its keys.
+    /// Revokes a lease and deletes its keys.
     ///
     /// # Errors
-    /// [`Error::Refused`] if there is no such lease; see [`Error`] for the rest.
+    /// [`Error::Rejected`] if the lease does not exist; see [`Error`] for the rest.
     pub async fn lease_revoke(&self, id: i64) -> Result<(), Error> {
         let request = LeaseRevokeRequest { id };
         let revoke = |channel, request| async move { leases(channel).lease_revoke(request).await };
         self.write(request, revoke).await.map(drop)
     }
 
-    /// Renews a lease once. Returns the time that it has now.
+    /// Renews a lease once and returns its new TTL.
     ///
     /// # Errors
     /// [`Error::LeaseLost`] if there is no such lease; see [`Error`] for the rest.
     pub async fn lease_keep_alive(&self, id: i64) -> Result<Duration, Error> {
         let request = LeaseKeepAliveRequest { id };
-        let answer = self.read(request, keep_alive).await?;
-        if answer.ttl <= 0 {
+        let response = self.read(request, keep_alive).await?;
+        if response.ttl <= 0 {
             return Err(Error::LeaseLost);
         }
-        Ok(seconds(answer.ttl))
+        Ok(seconds(response.ttl))
     }
 
-    /// What the server knows about a lease.
+    /// Returns the TTL and the attached keys of a lease.
     ///
     /// # Errors
     /// [`Error::LeaseLost`] if there is no such lease; see [`Error`] for the rest.
     pub async fn lease_time_to_live(&self, id: i64) -> Result<LeaseStatus, Error> {
         let request = LeaseTimeToLiveRequest { id, keys: true };
-        let ask =
+        let send =
             |channel, request| async move { leases(channel).lease_time_to_live(request).await };
-        let answer = self.read(request, ask).await?;
-        if answer.ttl < 0 {
+        let response = self.read(request, send).await?;
+        if response.ttl < 0 {
             return Err(Error::LeaseLost);
         }
         Ok(LeaseStatus {
-            ttl: seconds(answer.ttl),
-            granted_ttl: seconds(answer.granted_ttl),
-            keys: answer.keys.into_iter().map(Vec::from).collect(),
+            ttl: seconds(response.ttl),
+            granted_ttl: seconds(response.granted_ttl),
+            keys: response.keys.into_iter().map(Vec::from).collect(),
         })
     }
 
-    /// The ids of all leases.
+    /// Returns the IDs of all leases.
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -151,18 +151,18 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn leases(&self) -> Result<Vec<i64>, Error> {
-        let ask = |channel, request| async move { leases(channel).lease_leases(request).await };
-        let answer = self.read(LeaseLeasesRequest {}, ask).await?;
-        Ok(answer.leases.into_iter().map(|lease| lease.id).collect())
+        let send = |channel, request| async move { leases(channel).lease_leases(request).await };
+        let response = self.read(LeaseLeasesRequest {}, send).await?;
+        Ok(response.leases.into_iter().map(|lease| lease.id).collect())
     }
 }
 
-/// A lease that is kept alive until this is dropped. Then it ends by itself when its time is over, as after a crash;
-/// [`revoke`](Lease::revoke) ends it at once.
+/// A lease that is kept alive until this value is dropped. It then expires after its TTL, as after a crash;
+/// [`revoke`](Lease::revoke) ends it immediately.
 ///
-/// It counts as lost as soon as the server might have ended it: a renewal counts from the moment in which it was sent. But a
-/// clock that stands still while the machine sleeps, or is paused, does not know that: then the next renewal finds out, after
-/// up to a third of the time to live.
+/// The lease counts as lost as soon as the server might have expired it, measuring each renewal from when it was sent.
+/// However, the monotonic clock may stop while the machine is suspended or paused. The loss is then only detected by
+/// the next keep-alive, up to a third of the TTL later.
 ///
 /// ```no_run
 /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -178,39 +178,39 @@ impl Client {
 pub struct Lease {
     client: Client,
     id: i64,
-    /// Until when the lease lives at least.
-    until: watch::Receiver<Instant>,
+    /// The earliest time at which the lease can expire.
+    expiry: watch::Receiver<Instant>,
     _renewal: Task,
 }
 
 impl Lease {
-    /// Its id, which never repeats.
+    /// The lease ID. IDs are never reused.
     pub fn id(&self) -> i64 {
         self.id
     }
 
-    /// Whether it may have ended. What depends on it must stop then.
+    /// Returns whether the lease may have expired. If so, work that depends on it must stop.
     pub fn is_lost(&self) -> bool {
-        *self.until.borrow() <= Instant::now()
+        *self.expiry.borrow() <= Instant::now()
     }
 
-    /// Waits until the lease may have ended.
+    /// Waits until the lease may have expired.
     pub async fn lost(&self) {
-        let mut until = self.until.clone();
+        let mut expiry = self.expiry.clone();
         while !self.is_lost() {
-            let end = *until.borrow_and_update();
+            let end = *expiry.borrow_and_update();
             tokio::select! {
                 () = sleep_until(end) => {}
-                // If nobody renews it any more, its time runs out.
-                Ok(()) = until.changed() => {}
+                // If the keep-alive task has exited, only the timer remains.
+                Ok(()) = expiry.changed() => {}
             }
         }
     }
 
-    /// Ends the lease now, and deletes its keys.
+    /// Revokes the lease and deletes its keys.
     ///
     /// # Errors
-    /// See [`Error`]. It is renewed no more, whatever the answer is.
+    /// See [`Error`]. Keep-alives stop regardless of the result.
     pub async fn revoke(self) -> Result<(), Error> {
         let (client, id) = (self.client.clone(), self.id);
         drop(self);
@@ -219,47 +219,47 @@ impl Lease {
 }
 
 /// Keeps a lease alive until it is lost.
-async fn renew(client: Client, id: i64, mut ttl: Duration, until: watch::Sender<Instant>) {
-    let mut next = Instant::now() + ttl / RENEWALS;
+async fn renew(client: Client, id: i64, mut ttl: Duration, expiry: watch::Sender<Instant>) {
+    let mut next = Instant::now() + ttl / KEEP_ALIVES_PER_TTL;
     loop {
         sleep_until(next).await;
-        let asked = Instant::now();
-        let end = *until.borrow();
+        let sent_at = Instant::now();
+        let end = *expiry.borrow();
         let renewed = tokio::time::timeout_at(end, client.lease_keep_alive(id)).await;
         match renewed {
-            Ok(Ok(given)) => {
-                ttl = given;
-                until.send_replace(asked + ttl);
-                next = asked + ttl / RENEWALS;
+            Ok(Ok(granted)) => {
+                ttl = granted;
+                expiry.send_replace(sent_at + ttl);
+                next = sent_at + ttl / KEEP_ALIVES_PER_TTL;
             }
-            Ok(Err(error)) if error.is_passing() => next = Instant::now() + PAUSE,
+            Ok(Err(error)) if error.is_transient() => next = Instant::now() + RETRY_DELAY,
             Ok(Err(error)) => {
-                tracing::warn!("lease {id:x} has ended: {error}");
-                until.send_replace(asked);
+                tracing::warn!("lost lease {id:x}: {error}");
+                expiry.send_replace(sent_at);
                 return;
             }
             Err(_) => {
-                tracing::warn!("lease {id:x} could not be renewed in time");
+                tracing::warn!("timed out renewing lease {id:x}");
                 return;
             }
         }
     }
 }
 
-/// Renews a lease on a stream of its own.
+/// Sends one keep-alive on a dedicated stream.
 async fn keep_alive(
     channel: Channel,
     request: Request<LeaseKeepAliveRequest>,
 ) -> Result<Response<LeaseKeepAliveResponse>, Status> {
     let request = request.map(|message| stream::iter([message]));
-    let answers = leases(channel).lease_keep_alive(request).await?;
-    let answer = answers.into_inner().message().await?;
-    let answer = answer.ok_or_else(|| Status::unavailable("the server ended the stream"))?;
-    Ok(Response::new(answer))
+    let responses = leases(channel).lease_keep_alive(request).await?;
+    let response = responses.into_inner().message().await?;
+    let response = response.ok_or_else(|| Status::unavailable("the server closed the stream"))?;
+    Ok(Response::new(response))
 }
 
 fn leases(channel: Channel) -> LeaseClient<Channel> {
-    LeaseClient::new(channel).max_decoding_message_size(MESSAGE_BYTES)
+    LeaseClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES)
 }
 
 fn seconds(count: i64) -> Duration {

@@ -18,39 +18,39 @@
 //! # }
 //! ```
 //!
-//! | you want | use |
+//! | task | API |
 //! |---|---|
-//! | to read and write keys | [`Client::get`], [`list`](Client::list), [`put`](Client::put), [`delete`](Client::delete), [`txn`](Client::txn) |
-//! | to hear of every change | [`Client::watch`], [`list_and_watch`](Client::list_and_watch) |
-//! | the present state at hand, as Rust types | [`Client::cache`] |
-//! | to make things as they should be | [`Controller`] |
-//! | that only one process does something | [`Client::lock`], [`campaign`](Client::campaign) |
-//! | keys that end with their owner | [`Client::lease`] |
-//! | TLS, users, deadlines | [`Options`] |
-//! | to look after the cluster | [`Client::member_list`], [`status`](Client::status), [`snapshot`](Client::snapshot), [`user_add`](Client::user_add) |
-//! | Kubernetes objects | `kube` (feature `kube`): a `kube::Client` that knows all members |
+//! | read and write keys | [`Client::get`], [`list`](Client::list), [`put`](Client::put), [`delete`](Client::delete), [`txn`](Client::txn) |
+//! | watch for changes | [`Client::watch`], [`list_and_watch`](Client::list_and_watch) |
+//! | cache a prefix as Rust types | [`Client::cache`] |
+//! | reconcile desired and actual state | [`Controller`] |
+//! | distributed locks and leader election | [`Client::lock`], [`campaign`](Client::campaign) |
+//! | ephemeral keys | [`Client::lease`] |
+//! | TLS, credentials, timeouts | [`Options`] |
+//! | cluster administration | [`Client::member_list`], [`status`](Client::status), [`snapshot`](Client::snapshot), [`user_add`](Client::user_add) |
+//! | Kubernetes objects | `kube` (feature `kube`): a `kube::Client` with failover between members |
 //!
-//! # What it promises
+//! # Guarantees
 //!
-//! - **A write is never sent twice**, unless the server proves that the first attempt did nothing. If the answer is lost, you
-//!   get [`Error::Unknown`]; [`Error::outcome`] says for each error whether the request was carried out.
-//! - **Reads find a member that answers**, until [`Options::request_timeout`] is over.
-//! - **A watch loses nothing and tells nothing twice**, over lost connections, lost leaders and restarts. If history is gone,
-//!   it tells the present state, and why.
-//! - **A lock says when it may be lost**, and has a number by which others can tell an old owner ([`Lock`]).
-//! - **Every future can be dropped**, and no task outlives its handle.
+//! - **Writes are never retried** unless the previous attempt is known to have had no effect. If the response is lost,
+//!   you get [`Error::Unknown`]. [`Error::outcome`] tells for any error whether the request was applied.
+//! - **Reads fail over between members** until [`Options::request_timeout`] expires.
+//! - **Watches deliver every event exactly once**, across disconnects, leader changes and restarts. If the history is
+//!   no longer available, they deliver the current state and a [`ResyncReason`].
+//! - **Locks report when they may have been lost**, and provide a fencing token ([`Lock`]).
+//! - **Any future can be dropped**, and no task outlives its handle.
 //!
-//! It works with Holdfast, and with etcd from 3.4.31 and 3.5.13 on: what older versions say about the progress of a watch can
-//! be wrong. It works in any tokio runtime, and needs Rust 1.90.
+//! The client works with Holdfast, and with etcd 3.4.31, 3.5.13 and later; older versions can send incorrect watch
+//! progress notifications. It runs on any tokio runtime and requires Rust 1.91.
 //!
 //! # Dependencies
 //!
-//! `tonic` and `holdfast-proto` (gRPC and its messages), `tokio`, `futures-util` (many requests at a time), `bytes` (keys and
-//! values without copies), `serde` and `serde_json` (typed values), `thiserror`, `tracing` (what it does behind your back).
-//! Of these, only `bytes`, `serde` and the trait `Stream` are a part of the interface.
+//! `tonic` and `holdfast-proto` (gRPC and its messages), `tokio`, `futures-util` (concurrent requests), `bytes`
+//! (zero-copy keys and values), `serde` and `serde_json` (typed values), `thiserror`, and `tracing` (logs of background
+//! activity). Only `bytes`, `serde` and the `Stream` trait appear in the public API.
 
 mod auth;
-mod backlog;
+mod balancer;
 mod cache;
 mod client;
 mod cluster;
@@ -63,16 +63,16 @@ mod kubernetes;
 mod kv;
 mod lease;
 mod lock;
-mod login;
-mod members;
-mod names;
+mod name_queue;
 mod options;
 #[doc(hidden)]
 pub mod raw;
+mod session;
 mod stream;
 mod task;
 mod txn;
 mod watch;
+mod work_queue;
 
 pub use auth::{Access, Permission};
 pub use cache::{Cache, Changes, Entry, View};
@@ -84,9 +84,9 @@ pub use error::{Code, Error, Outcome};
 pub use keys::Keys;
 #[cfg(feature = "kube")]
 pub use kubernetes::kube;
-pub use kv::{Deleted, KeyValue, List, ListOptions, Order, PutOptions, Written};
+pub use kv::{DeleteResponse, KeyValue, List, ListOptions, Order, PutOptions, PutResponse};
 pub use lease::{Lease, LeaseStatus};
 pub use lock::Lock;
-pub use options::{Endpoints, Login, Options, Tls};
-pub use txn::{Compare, CompareOp, Op, OpAnswer, Txn, TxnAnswer};
-pub use watch::{Event, EventType, Update, Watch, WatchOptions, Why};
+pub use options::{Credentials, Endpoints, Options, Tls};
+pub use txn::{Compare, CompareOp, Op, OpResponse, Txn, TxnResponse};
+pub use watch::{Event, EventType, ResyncReason, Update, Watch, WatchOptions};

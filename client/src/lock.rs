@@ -1,8 +1,8 @@
-//! Locks and leaders: who is first in a queue of keys, each of which lives as long as its owner.
+//! Distributed locks and leader election, built on a queue of leased keys.
 //!
-//! The queue is that of etcd's own libraries (`<name>/<lease>`, in the order of creation), so `etcdctl lock`, `etcdctl
-//! elect` and Go's `concurrency` stand in the same one. The server's `Lock` call is not used: if its connection breaks, the
-//! server may still remove the key that a second attempt has found.
+//! The key layout is that of etcd's own libraries (`<name>/<lease>`, ordered by create revision), so it interoperates
+//! with `etcdctl lock`, `etcdctl elect` and Go's `concurrency` package. The server's `Lock` RPC is not used: if its
+//! connection breaks, the server may still delete the key that a retry has acquired.
 
 use std::time::Duration;
 
@@ -10,27 +10,29 @@ use bytes::Bytes;
 use holdfast_proto::etcd::etcdserverpb::RangeRequest;
 use tokio::time::sleep;
 
-use crate::keys::bytes;
-use crate::kv::{range_request, revision};
-use crate::{
-    Client, Code, Compare, CompareOp, Error, Keys, Lease, ListOptions, Op, OpAnswer, Order,
-    PutOptions, Txn, Update, WatchOptions,
-};
+use crate::client::Client;
+use crate::error::{Code, Error};
+use crate::keys::{Keys, bytes};
+use crate::kv::{ListOptions, Order, PutOptions, range_request, revision};
+use crate::lease::Lease;
+use crate::txn::{Compare, CompareOp, Op, OpResponse, Txn};
+use crate::watch::{Update, WatchOptions};
 
-/// The pause after an attempt that failed.
-const PAUSE: Duration = Duration::from_millis(100);
+/// The delay after a failed attempt.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// A lock that this program holds, or an election that it has won.
+/// A held lock, or the leadership of an election.
 ///
-/// The lock lives as long as its lease. If the cluster is away for longer, somebody else gets the lock while this program
-/// may still believe that it has it. There are three ways to live with that, from weak to strong:
+/// The lock lasts as long as its lease. If the cluster is unreachable for longer than that, another client can acquire
+/// it while this one still believes that it holds it. There are three defenses, from weakest to strongest:
 ///
-/// - Stop when [`lost`](Lock::lost) returns. [`Lease`] says when that can be late.
-/// - Give the [fencing number](Lock::fencing_number) to whatever you change, and have it refuse smaller numbers than it has
-///   seen.
-/// - Put [`held`](Lock::held) into the transactions that write under the lock.
+/// - Stop when [`lost`](Lock::lost) returns. See [`Lease`] for when that can be late.
+/// - Pass the [fencing token](Lock::fencing_token) to the protected resource, and have it reject tokens lower than the
+///   highest it has seen.
+/// - Add [`held`](Lock::held) to every transaction that writes under the lock.
 ///
-/// Dropping the lock is like a crash: others get it when its time is over. [`unlock`](Lock::unlock) lets them in at once.
+/// Dropping the lock is like a crash: it is released when its lease expires. [`unlock`](Lock::unlock) releases it
+/// immediately.
 ///
 /// ```no_run
 /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -40,7 +42,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// let work = async { println!("only one process does this at a time") };
 /// tokio::select! {
 ///     () = work => lock.unlock().await?,
-///     () = lock.lost() => println!("somebody else may do it by now"),
+///     () = lock.lost() => println!("another process may hold the lock now"),
 /// }
 /// # Ok(())
 /// # }
@@ -50,16 +52,16 @@ pub struct Lock {
     client: Client,
     lease: Lease,
     key: Bytes,
-    number: i64,
+    token: i64,
 }
 
 impl Client {
-    /// Waits for a lock, however long that takes. `ttl` is how long others wait if this program crashes; below some
-    /// seconds, a short break of the network may already cost the lock.
+    /// Acquires a lock, waiting indefinitely. `ttl` is how long others wait if this process crashes. With a TTL below a
+    /// few seconds, a brief network outage can lose the lock.
     ///
-    /// Do not lock both `a` and `a/b`: as in etcd, whoever has `a/b` keeps others from `a`.
+    /// Do not lock both `a` and `a/b`: as in etcd, the holder of `a/b` blocks `a`.
     ///
-    /// If the future is dropped, its place in the queue ends with `ttl`.
+    /// If the future is dropped, its queue entry expires after `ttl`.
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -69,9 +71,9 @@ impl Client {
     /// let lock = client.lock("locks/backup", Duration::from_secs(15)).await?;
     /// let write = Txn::new()
     ///     .when(lock.held())
-    ///     .and_then(Op::put("backup/begun", lock.fencing_number().to_string()));
+    ///     .and_then(Op::put("backup/started", lock.fencing_token().to_string()));
     /// if !client.txn(write).await?.succeeded {
-    ///     println!("somebody else has the lock by now");
+    ///     println!("the lock was lost");
     /// }
     /// lock.unlock().await?;
     /// # Ok(())
@@ -79,28 +81,27 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`Error::LeaseLost`] if the cluster was away for longer than `ttl`; see [`Error`] for the rest.
+    /// [`Error::LeaseLost`] if the cluster was unreachable for longer than `ttl`; see [`Error`] for the rest.
     pub async fn lock(&self, name: impl Into<Vec<u8>>, ttl: Duration) -> Result<Lock, Error> {
         self.campaign(name, "", ttl).await
     }
 
-    /// Waits until this program is elected, however long that takes. Others see `value`, which says who leads
-    /// ([`leader`](Client::leader), [`observe`](Client::observe)). To lead is to hold a lock: see
-    /// [`lock`](Client::lock).
+    /// Campaigns in an election and waits indefinitely to win it. `value` identifies the leader to observers
+    /// ([`leader`](Client::leader), [`observe`](Client::observe)). Leadership is a lock; see [`lock`](Client::lock).
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
     /// use std::time::Duration;
     ///
     /// let leadership = client.campaign("elections/web", "host-7", Duration::from_secs(15)).await?;
-    /// println!("host-7 leads");
+    /// println!("host-7 is the leader");
     /// leadership.lost().await;
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
-    /// [`Error::LeaseLost`] if the cluster was away for longer than `ttl`; see [`Error`] for the rest.
+    /// [`Error::LeaseLost`] if the cluster was unreachable for longer than `ttl`; see [`Error`] for the rest.
     pub async fn campaign(
         &self,
         name: impl Into<Vec<u8>>,
@@ -109,12 +110,12 @@ impl Client {
     ) -> Result<Lock, Error> {
         let (queue, value) = (queue(name), bytes(value));
         let lease = self.lease(ttl).await?;
-        let (key, number) = self.queue_up(&queue, value, &lease).await?;
-        Ok(Lock::new(self, lease, key, number))
+        let (key, token) = self.acquire(&queue, value, &lease).await?;
+        Ok(Lock::new(self, lease, key, token))
     }
 
-    /// Waits until the owner of a lease is first. Returns its key, and the revision that created it.
-    pub(crate) async fn queue_up(
+    /// Acquires the lock with an existing lease. Returns the lock's key and its create revision.
+    pub(crate) async fn acquire(
         &self,
         queue: &[u8],
         value: Bytes,
@@ -123,40 +124,40 @@ impl Client {
         let id = format!("{:x}", lease.id());
         let key = Bytes::from([queue, id.as_bytes()].concat());
         tokio::select! {
-            number = self.come_first(queue, &key, &value, lease.id()) => Ok((key, number?)),
+            token = self.wait_for_turn(queue, &key, &value, lease.id()) => Ok((key, token?)),
             () = lease.lost() => Err(Error::LeaseLost),
         }
     }
 
-    /// Joins a queue and waits until it is this key's turn. Returns the revision that created the key.
+    /// Enqueues a key and waits until it is first. Returns its create revision.
     ///
-    /// Nobody else has this key, so it is harmless to repeat everything.
-    async fn come_first(
+    /// The key is unique to the lease, so every step is safe to retry.
+    async fn wait_for_turn(
         &self,
         queue: &[u8],
         key: &Bytes,
         value: &Bytes,
         lease: i64,
     ) -> Result<i64, Error> {
-        let mut place = None;
+        let mut enqueued = None;
         loop {
-            let attempt = match place {
+            let attempt = match enqueued {
                 None => self.join(queue, key, value, lease).await,
-                Some(number) => {
-                    let waited = self.wait(queue, key, number).await;
-                    waited.map(|()| (number, true))
+                Some(token) => {
+                    let waited = self.wait(queue, key, token).await;
+                    waited.map(|()| (token, true))
                 }
             };
             match attempt {
-                Ok((number, true)) => return Ok(number),
-                Ok((number, false)) => place = Some(number),
-                Err(error) if error.is_passing() => sleep(PAUSE).await,
-                Err(error) => return Err(without_lease(error)),
+                Ok((token, true)) => return Ok(token),
+                Ok((token, false)) => enqueued = Some(token),
+                Err(error) if error.is_transient() => sleep(RETRY_DELAY).await,
+                Err(error) => return Err(map_lease_not_found(error)),
             }
         }
     }
 
-    /// Takes a place in the queue, or finds the one that an earlier attempt took. Also returns whether it is the first.
+    /// Creates the key, or finds it if an earlier attempt did. Returns its create revision and whether it is first.
     async fn join(
         &self,
         queue: &[u8],
@@ -175,116 +176,116 @@ impl Client {
             .and_then(first.clone())
             .or_else(Op::get(key.clone()))
             .or_else(first);
-        let answer = self.txn(join).await?;
-        let (number, first) = match &answer.answers[..] {
-            [OpAnswer::Put(_), OpAnswer::Get(first)] => (answer.revision, first),
-            [OpAnswer::Get(own), OpAnswer::Get(first)] if !own.kvs.is_empty() => {
+        let response = self.txn(join).await?;
+        let (token, first) = match &response.responses[..] {
+            [OpResponse::Put(_), OpResponse::Get(first)] => (response.revision, first),
+            [OpResponse::Get(own), OpResponse::Get(first)] if !own.kvs.is_empty() => {
                 (own.kvs[0].create_revision, first)
             }
-            _ => return Err(Error::protocol("a transaction with other answers")),
+            _ => return Err(Error::protocol("unexpected transaction responses")),
         };
         let is_first = first.kvs.first().is_some_and(|kv| kv.key == *key);
-        Ok((number, is_first))
+        Ok((token, is_first))
     }
 
-    /// Waits until all who came earlier are gone.
-    async fn wait(&self, queue: &[u8], key: &Bytes, number: i64) -> Result<(), Error> {
+    /// Waits until all earlier keys have been deleted.
+    async fn wait(&self, queue: &[u8], key: &Bytes, token: i64) -> Result<(), Error> {
         let options = ListOptions {
             order: Order::NewestFirst,
             ..first()
         };
         let earlier = RangeRequest {
-            max_create_revision: number - 1,
+            max_create_revision: token - 1,
             ..range_request(Keys::prefix(queue), options)
         };
         loop {
             let found = self.range(earlier.clone()).await?;
             let Some(next) = found.kvs.first() else { break };
-            let gone = WatchOptions {
+            let deletions = WatchOptions {
                 start_revision: revision(&found.header) + 1,
                 no_put: true,
                 ..WatchOptions::default()
             };
-            let mut watch = self.watch_with(next.key.clone(), gone).await?;
-            // After a gap, look again.
+            let mut watch = self.watch_with(next.key.clone(), deletions).await?;
+            // A deletion or a resync ends the wait, and the queue is checked again.
             while let Update::Progress(_) = watch.next().await? {}
         }
-        // The lease may have ended meanwhile, and with it the place in the queue.
+        // The lease may have expired in the meantime, deleting the key.
         match self.get(key.clone()).await? {
-            Some(kv) if kv.create_revision == number => Ok(()),
+            Some(kv) if kv.create_revision == token => Ok(()),
             _ => Err(Error::LeaseLost),
         }
     }
 }
 
 impl Lock {
-    pub(crate) fn new(client: &Client, lease: Lease, key: Bytes, number: i64) -> Lock {
+    pub(crate) fn new(client: &Client, lease: Lease, key: Bytes, token: i64) -> Lock {
         Lock {
             client: client.clone(),
             lease,
             key,
-            number,
+            token,
         }
     }
 
-    /// A number that is greater than that of everybody who had the lock before. It is the revision that created the
-    /// lock's key, so it can begin again further back when the cluster is restored from a snapshot.
-    pub fn fencing_number(&self) -> i64 {
-        self.number
+    /// Returns a token that is greater than that of every previous holder. It is the create revision of the lock's key,
+    /// so it can go backwards if the cluster is restored from a snapshot.
+    pub fn fencing_token(&self) -> i64 {
+        self.token
     }
 
-    /// The lock's key, which lives as long as the lock.
+    /// The key that represents the lock.
     pub fn key(&self) -> &[u8] {
         &self.key
     }
 
-    /// The condition that this program still has the lock, for a transaction.
+    /// Returns a transaction condition that is true while this lock is held.
     pub fn held(&self) -> Compare {
-        Compare::create_revision(self.key.clone(), CompareOp::Equal, self.number)
+        Compare::create_revision(self.key.clone(), CompareOp::Equal, self.token)
     }
 
-    /// Whether somebody else may have the lock by now.
+    /// Returns whether another client may hold the lock by now.
     pub fn is_lost(&self) -> bool {
         self.lease.is_lost()
     }
 
-    /// Waits until somebody else may have the lock.
+    /// Waits until another client may hold the lock.
     pub async fn lost(&self) {
         self.lease.lost().await;
     }
 
-    /// Changes what others see as the leader's value.
+    /// Updates the leader's value without a new election.
     ///
     /// # Errors
-    /// [`Error::LeaseLost`] if this program does not lead any more; see [`Error`] for the rest.
+    /// [`Error::LeaseLost`] if this process is no longer the leader; see [`Error`] for the rest.
     pub async fn proclaim(&self, value: impl Into<Vec<u8>>) -> Result<(), Error> {
         let options = PutOptions {
             lease: self.lease.id(),
             ..PutOptions::default()
         };
         let put = Op::put_with(self.key.clone(), value, options);
-        let answer = self.client.txn(Txn::new().when(self.held()).and_then(put));
-        match answer.await {
-            Ok(answer) if answer.succeeded => Ok(()),
+        let response = self.client.txn(Txn::new().when(self.held()).and_then(put));
+        match response.await {
+            Ok(response) if response.succeeded => Ok(()),
             Ok(_) => Err(Error::LeaseLost),
-            Err(error) => Err(without_lease(error)),
+            Err(error) => Err(map_lease_not_found(error)),
         }
     }
 
-    /// Gives the lock, or the leadership, to the next who waits for it.
+    /// Releases the lock or resigns leadership.
     ///
     /// # Errors
-    /// [`Error::LeaseLost`] if somebody else may have had the lock already. After any other error, the next one gets it
-    /// when its time is over.
+    /// [`Error::LeaseLost`] if the lock may already have been lost. After any other error, the lock is released when
+    /// its lease expires.
     pub async fn unlock(self) -> Result<(), Error> {
-        self.lease.revoke().await.map_err(without_lease)
+        self.lease.revoke().await.map_err(map_lease_not_found)
     }
 }
 
-/// What it means for a lock that the server does not find its lease.
-fn without_lease(error: Error) -> Error {
+/// Maps "lease not found" to [`Error::LeaseLost`].
+fn map_lease_not_found(error: Error) -> Error {
     match error {
-        Error::Refused {
+        Error::Rejected {
             code: Code::NotFound,
             ..
         } => Error::LeaseLost,
@@ -292,14 +293,14 @@ fn without_lease(error: Error) -> Error {
     }
 }
 
-/// The prefix of a queue's keys.
+/// Returns the key prefix of a lock or election.
 pub(crate) fn queue(name: impl Into<Vec<u8>>) -> Vec<u8> {
     let mut queue = name.into();
     queue.push(b'/');
     queue
 }
 
-/// The key that is first in a queue.
+/// Returns list options that select the first key in a queue.
 pub(crate) fn first() -> ListOptions {
     ListOptions {
         limit: 1,

@@ -1,24 +1,23 @@
-//! How to reach a cluster: addresses, certificates, a user, deadlines.
+//! Connection options: endpoints, TLS, credentials and timeouts.
 
 use std::fmt;
 use std::time::Duration;
 
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
-use crate::Error;
-use crate::error::chain;
+use crate::error::{Error, chain};
 
-/// The window of one stream. It is large, so that a long list arrives without pauses for window updates.
+/// The HTTP/2 stream window. It is large, so that a big list does not stall on window updates.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
-/// The window that all streams of the connection share: the largest that HTTP/2 has. With a small one, a few watches that
-/// nobody reads would hold up everything else on the connection, also the renewal of leases.
+/// The HTTP/2 connection window, at the protocol's maximum. With a small window, a few unread watches would block
+/// everything else on the connection, including lease keep-alives.
 const CONNECTION_WINDOW_BYTES: u32 = i32::MAX as u32;
 
-/// How the client connects, and how long it waits.
+/// Options for connecting to a cluster.
 ///
 /// ```no_run
 /// use std::time::Duration;
-/// use holdfast_client::{Login, Options, Tls};
+/// use holdfast_client::{Credentials, Options, Tls};
 ///
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 /// let options = Options {
@@ -26,7 +25,7 @@ const CONNECTION_WINDOW_BYTES: u32 = i32::MAX as u32;
 ///         ca: std::fs::read("ca.crt")?,
 ///         ..Tls::default()
 ///     },
-///     login: Login::password("ann", "secret"),
+///     credentials: Credentials::password("ann", "secret"),
 ///     request_timeout: Duration::from_secs(5),
 ///     ..Options::default()
 /// };
@@ -36,18 +35,18 @@ const CONNECTION_WINDOW_BYTES: u32 = i32::MAX as u32;
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// The certificates for members with `https`.
+    /// The certificates for `https` endpoints.
     pub tls: Tls,
-    /// In whose name to ask.
-    pub login: Login,
-    /// Time to make a connection, at first and after a loss. The default is 3 s.
+    /// The credentials to authenticate with.
+    pub credentials: Credentials,
+    /// The timeout for connecting and reconnecting. The default is 3 s.
     pub connect_timeout: Duration,
-    /// Time for an answer, all attempts together. Servers give up on a write after 7 s; the default is 10 s, so that the
-    /// reason comes from the server.
+    /// The timeout for a request, including retries. The default is 10 s, longer than the server's 7 s write timeout,
+    /// so that the more specific error comes from the server.
     pub request_timeout: Duration,
-    /// A connection that is in use and has brought nothing for so long is probed, and is given up if there is no sign of
-    /// life in half of that time. So a watch leaves a machine that has lost its power. The default is 10 s. etcd closes
-    /// connections that are probed more often than every 5 s.
+    /// The HTTP/2 keep-alive interval. A connection with active streams is pinged after receiving nothing for this
+    /// long, and closed if the ping is not acknowledged within half that time. This lets a watch fail over from a host
+    /// that has lost power. The default is 10 s. etcd closes connections that ping more often than every 5 s.
     pub keep_alive: Duration,
 }
 
@@ -55,7 +54,7 @@ impl Default for Options {
     fn default() -> Options {
         Options {
             tls: Tls::default(),
-            login: Login::Nobody,
+            credentials: Credentials::None,
             connect_timeout: Duration::from_secs(3),
             request_timeout: Duration::from_secs(10),
             keep_alive: Duration::from_secs(10),
@@ -64,7 +63,7 @@ impl Default for Options {
 }
 
 impl Options {
-    /// The settings of the connection to one member.
+    /// Builds the transport configuration for one endpoint.
     pub(crate) fn transport(&self, endpoint: &str) -> Result<Endpoint, Error> {
         let url = self.url(endpoint);
         let is_secure = url.starts_with("https:");
@@ -75,9 +74,9 @@ impl Options {
                 Ok(transport)
             }
         });
-        let transport = transport.map_err(|error| Error::Settings {
+        let transport = transport.map_err(|error| Error::Config {
             message: chain(
-                &format!("{endpoint:?} is not a valid address, or its certificates cannot be read"),
+                &format!("invalid endpoint {endpoint:?} or TLS configuration"),
                 &error,
             ),
         })?;
@@ -90,7 +89,7 @@ impl Options {
             .keep_alive_timeout(self.keep_alive / 2))
     }
 
-    /// An address with its scheme. Who has certificates does not want to be heard by everybody.
+    /// Adds a scheme to an endpoint that has none: `https` if TLS is configured, otherwise `http`.
     fn url(&self, endpoint: &str) -> String {
         if endpoint.contains("://") {
             endpoint.to_owned()
@@ -102,19 +101,19 @@ impl Options {
     }
 }
 
-/// Certificates, in PEM form as etcdctl takes them.
+/// TLS certificates in PEM format, as used by etcdctl.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Tls {
-    /// The authority that signed the servers' certificates. If empty, those that the system trusts.
+    /// The CA that signed the server certificates. If empty, the system's trust store is used.
     pub ca: Vec<u8>,
-    /// This client's certificate, for servers that ask for one.
+    /// The client certificate, for mutual TLS.
     pub certificate: Vec<u8>,
-    /// The key of that certificate.
+    /// The private key of the client certificate.
     pub key: Vec<u8>,
 }
 
 impl fmt::Debug for Tls {
-    /// Says nothing: files with certificates often have the key, too.
+    /// Omits all fields, because certificate files often contain the private key too.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Tls").finish_non_exhaustive()
     }
@@ -134,52 +133,52 @@ impl Tls {
     }
 }
 
-/// In whose name a client asks. A certificate can also name a user; then there is nothing to say here.
+/// The credentials of a client. None are needed if a client certificate identifies the user.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub enum Login {
-    /// Nobody's.
+pub enum Credentials {
+    /// No credentials.
     #[default]
-    Nobody,
-    /// A user's, who logs in again whenever the server has forgotten the last login.
+    None,
+    /// A user name and password. The client authenticates again whenever its token expires.
     Password {
-        /// The user.
+        /// The user name.
         name: String,
         /// The password.
         password: String,
     },
-    /// That of the bearer of a token, which somebody else renews.
+    /// A bearer token, which the client does not renew.
     Token(String),
 }
 
-impl Login {
-    /// A user with a password.
-    pub fn password(name: impl Into<String>, password: impl Into<String>) -> Login {
-        Login::Password {
+impl Credentials {
+    /// Creates password credentials.
+    pub fn password(name: impl Into<String>, password: impl Into<String>) -> Credentials {
+        Credentials::Password {
             name: name.into(),
             password: password.into(),
         }
     }
 }
 
-impl fmt::Debug for Login {
-    /// Leaves out passwords and tokens.
+impl fmt::Debug for Credentials {
+    /// Omits passwords and tokens.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Login::Nobody => f.write_str("Nobody"),
-            Login::Password { name, .. } => write!(f, "Password({name:?})"),
-            Login::Token(_) => f.write_str("Token"),
+            Credentials::None => f.write_str("None"),
+            Credentials::Password { name, .. } => write!(f, "Password({name:?})"),
+            Credentials::Token(_) => f.write_str("Token"),
         }
     }
 }
 
-/// The addresses of a cluster's members: `host:port`, `http://host:port`, or `https://host:port` for TLS. They come from
-/// one text with commas, as etcdctl takes them, or from a list.
+/// The endpoints of a cluster's members: `host:port`, `http://host:port`, or `https://host:port` for TLS. Converts from
+/// a list, or from a comma-separated string as in etcdctl.
 ///
 /// ```
 /// use holdfast_client::Endpoints;
 ///
-/// let one_text = Endpoints::from("10.0.0.1:2379, 10.0.0.2:2379");
-/// assert_eq!(one_text, Endpoints::from(["10.0.0.1:2379", "10.0.0.2:2379"]));
+/// let from_string = Endpoints::from("10.0.0.1:2379, 10.0.0.2:2379");
+/// assert_eq!(from_string, Endpoints::from(["10.0.0.1:2379", "10.0.0.2:2379"]));
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Endpoints(pub(crate) Vec<String>);
@@ -206,7 +205,11 @@ impl From<&String> for Endpoints {
 
 impl<T: AsRef<str>> From<&[T]> for Endpoints {
     fn from(list: &[T]) -> Endpoints {
-        Endpoints(list.iter().map(|one| one.as_ref().to_owned()).collect())
+        Endpoints(
+            list.iter()
+                .map(|endpoint| endpoint.as_ref().to_owned())
+                .collect(),
+        )
     }
 }
 
@@ -227,17 +230,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_secret_is_not_printed() {
+    fn debug_output_omits_secrets() {
         let options = Options {
             tls: Tls {
                 certificate: b"SECRET".to_vec(),
                 key: b"SECRET".to_vec(),
                 ..Tls::default()
             },
-            login: Login::password("ann", "SECRET"),
+            credentials: Credentials::password("ann", "SECRET"),
             ..Options::default()
         };
-        let printed = format!("{options:?} {:?}", Login::Token("SECRET".to_owned()));
+        let printed = format!("{options:?} {:?}", Credentials::Token("SECRET".to_owned()));
         assert!(
             printed.contains("ann") && !printed.contains("SECRET"),
             "{printed}"
@@ -245,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_certificates_gets_tls_unless_the_address_says_http() {
+    fn scheme_defaults_to_https_with_tls_options() {
         let open = Options::default();
         assert_eq!(open.url("a:1"), "http://a:1");
         let secure = Options {
@@ -260,8 +263,8 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_no_address() {
+    fn invalid_endpoint_is_a_config_error() {
         let error = Options::default().transport("not an address");
-        assert!(matches!(error, Err(Error::Settings { .. })), "{error:?}");
+        assert!(matches!(error, Err(Error::Config { .. })), "{error:?}");
     }
 }

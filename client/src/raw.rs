@@ -1,5 +1,4 @@
-//! For tests of servers: one member, asked once, in the messages of the wire. This is no part of the interface that the
-//! crate promises.
+//! Low-level access for testing servers: one member, no retries, and wire types. Not part of the stable API.
 
 use holdfast_proto::etcd::etcdserverpb::kv_client::KvClient;
 use holdfast_proto::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -7,26 +6,27 @@ use holdfast_proto::etcd::etcdserverpb::watch_client::WatchClient;
 use tonic::Request;
 use tonic::transport::Channel;
 
-pub use crate::stream::{Batch, End, Stream, StreamOptions};
+use crate::client::{Client, MAX_MESSAGE_BYTES};
+use crate::error::Error;
+use crate::keys::Keys;
+use crate::options::{Endpoints, Options};
+pub use crate::stream::{Batch, Stream, StreamError, StreamOptions};
 
-use crate::client::MESSAGE_BYTES;
-use crate::{Client, Endpoints, Error, Keys, Options};
-
-/// Connects to one member. Nothing is sent twice, so the first answer counts.
+/// Connects to one member, with retries disabled.
 ///
 /// # Errors
 /// See [`Options::connect`].
 pub async fn connect(endpoint: impl Into<Endpoints>) -> Result<Client, Error> {
     let client = Options::default().connect(endpoint).await?;
-    Ok(client.once())
+    Ok(client.without_retries())
 }
 
 #[doc(hidden)]
 impl Client {
-    /// The same client, but it sends nothing twice.
+    /// Disables retries and hedging.
     #[must_use]
-    pub fn once(mut self) -> Client {
-        self.asks_once = true;
+    pub fn without_retries(mut self) -> Client {
+        self.retries_disabled = true;
         self
     }
 
@@ -42,28 +42,28 @@ impl Client {
 
     /// The Watch service of the first member.
     pub fn watches(&self) -> WatchClient<Channel> {
-        WatchClient::new(self.channel()).max_decoding_message_size(MESSAGE_BYTES)
+        WatchClient::new(self.channel()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
     /// The Maintenance service of the first member.
     pub fn maintenance(&self) -> MaintenanceClient<Channel> {
-        MaintenanceClient::new(self.channel()).max_decoding_message_size(MESSAGE_BYTES)
+        MaintenanceClient::new(self.channel()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
-    /// A request in the name of the client's user.
+    /// Builds a request with the client's auth token attached.
     pub fn request<M>(&self, message: M) -> Request<M> {
         self.session.request(message)
     }
 
-    /// One watcher on a stream of its own, which ends with its stream.
+    /// Opens a single watch on a dedicated stream, without reconnecting.
     ///
     /// # Errors
-    /// Why the member does not want it.
+    /// Fails if the member rejects the watch or the stream cannot be opened.
     pub async fn stream(
         &self,
         keys: impl Into<Keys>,
         options: impl Into<StreamOptions>,
-    ) -> Result<Stream, End> {
+    ) -> Result<Stream, StreamError> {
         let (keys, options) = (keys.into(), options.into());
         let channel = self.channel();
         Stream::open(

@@ -1,4 +1,4 @@
-//! One watcher on one stream of one member. It ends with its stream; `watch.rs` makes the next one.
+//! A single watch on a single gRPC stream. Reconnecting is handled in `watch.rs`.
 
 use std::future::poll_fn;
 use std::task::{Context, Poll, ready};
@@ -17,35 +17,35 @@ use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
-use crate::Keys;
-use crate::client::MESSAGE_BYTES;
+use crate::client::MAX_MESSAGE_BYTES;
+use crate::keys::Keys;
 use crate::kv::revision;
-use crate::login::Session;
+use crate::session::Session;
 
-/// How many requests may wait to be sent on a stream.
-const REQUESTS: usize = 8;
+/// The capacity of a stream's outgoing request queue.
+const REQUEST_QUEUE_CAPACITY: usize = 8;
 
-/// What to report. The default is every change from now on.
+/// Options for a watch stream. The default reports every change from now on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StreamOptions {
-    /// First revision to report; 0 for the next one. It may lie in the future.
+    /// The first revision to report, or 0 for the next one. It may be in the future.
     pub start_revision: i64,
-    /// Report the previous version of the key with each change.
+    /// Includes the previous version of the key in each event.
     pub prev_kv: bool,
-    /// Leave writes out.
+    /// Filters out put events.
     pub no_put: bool,
-    /// Leave deletions out.
+    /// Filters out delete events.
     pub no_delete: bool,
-    /// Have the server report progress by itself now and then.
+    /// Asks the server for periodic progress notifications.
     pub progress_notify: bool,
-    /// Let the server send a large batch in pieces. What belongs to one revision is put together again here.
+    /// Allows the server to split large responses into fragments. The client reassembles each revision.
     pub fragment: bool,
-    /// End the stream when the server loses its leader, instead of waiting.
+    /// Fails the stream when the member loses its leader, instead of waiting.
     pub require_leader: bool,
 }
 
 impl From<i64> for StreamOptions {
-    /// Every change from that revision on.
+    /// Reports every change starting at this revision.
     fn from(start_revision: i64) -> StreamOptions {
         StreamOptions {
             start_revision,
@@ -54,71 +54,72 @@ impl From<i64> for StreamOptions {
     }
 }
 
-/// Changes of one or more whole revisions.
+/// The events of one or more complete revisions.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Batch {
     /// Every change up to this revision has been delivered.
     pub revision: i64,
-    /// In order of revision, and within a revision in the order they were made. Empty if the batch only reports
-    /// progress.
+    /// Ordered by revision, then by order within the transaction. Empty for a progress notification.
     pub events: Vec<Event>,
 }
 
-/// Why a stream has ended, or never began.
+/// Why a stream ended or could not be opened.
 #[derive(Clone, Debug, thiserror::Error)]
-pub enum End {
-    /// The server does not want this watcher, and says why; an empty reason is none.
-    #[error("the server ended the watch: {0}")]
-    Refused(String),
-    /// History before this revision is gone, and the watcher needed it.
+pub enum StreamError {
+    /// The server canceled the watch. The reason may be empty.
+    #[error("the server canceled the watch: {0}")]
+    Canceled(String),
+    /// The watch needs history before this revision, which has been compacted.
     #[error("the watch needs history before revision {0}, which has been compacted")]
     Compacted(i64),
     /// The connection or the server failed.
-    #[error("the watch broke: {}", .0.message())]
-    Broken(Status),
+    #[error("the watch stream failed: {}", .0.message())]
+    Rpc(Status),
 }
 
-/// A watcher that the server has accepted. Dropping it ends it.
+/// A watch that the server has accepted. Dropping it cancels the watch.
 ///
-/// - Every change arrives once, in order, and no revision is split over two batches.
-/// - The server sends no faster than [`next`](Stream::next) is called, apart from what fits the stream's window.
+/// - Every event is delivered once and in order, and a revision is never split across batches.
+/// - Flow control limits the server to the pace of [`next`](Stream::next), plus the stream's window.
 #[derive(Debug)]
 pub struct Stream {
     requests: mpsc::Sender<WatchRequest>,
-    answers: Streaming<WatchResponse>,
+    responses: Streaming<WatchResponse>,
     created: ResponseHeader,
     last_revision: i64,
-    /// The beginning of a revision whose end has not arrived yet.
-    pieces: Vec<Event>,
+    /// The events of a revision that is still incomplete.
+    fragments: Vec<Event>,
 }
 
 impl Stream {
-    /// Opens a stream. No change after the server's answer is missed.
+    /// Opens a stream. No change after the server's creation response is missed.
     pub(crate) async fn open(
         channel: &Channel,
         session: &Session,
         keys: &Keys,
         options: &StreamOptions,
-        patience: Duration,
-    ) -> Result<Stream, End> {
+        open_timeout: Duration,
+    ) -> Result<Stream, StreamError> {
         let opening = async {
             let token = session.token();
             let opened = Stream::open_once(channel, session, keys, options).await;
-            let is_over = match &opened {
-                Err(End::Refused(message)) => session.is_over(message),
-                Err(End::Broken(status)) => session.is_over(status.message()),
+            let is_token_expired = match &opened {
+                Err(StreamError::Canceled(message)) => session.is_token_expired(message),
+                Err(StreamError::Rpc(status)) => session.is_token_expired(status.message()),
                 _ => false,
             };
-            if !is_over {
+            if !is_token_expired {
                 return opened;
             }
             let renewed = session.renew(channel.clone(), token.as_ref()).await;
-            renewed.map_err(End::Broken)?;
+            renewed.map_err(StreamError::Rpc)?;
             Stream::open_once(channel, session, keys, options).await
         };
-        match tokio::time::timeout(patience, opening).await {
+        match tokio::time::timeout(open_timeout, opening).await {
             Ok(opened) => opened,
-            Err(_) => Err(End::Broken(Status::deadline_exceeded("no answer in time"))),
+            Err(_) => Err(StreamError::Rpc(Status::deadline_exceeded(
+                "request timed out",
+            ))),
         }
     }
 
@@ -127,26 +128,26 @@ impl Stream {
         session: &Session,
         keys: &Keys,
         options: &StreamOptions,
-    ) -> Result<Stream, End> {
-        let (requests, mut queue) = mpsc::channel(REQUESTS);
+    ) -> Result<Stream, StreamError> {
+        let (requests, mut queue) = mpsc::channel(REQUEST_QUEUE_CAPACITY);
         let create = RequestUnion::CreateRequest(create_request(keys.clone(), options));
-        // Sent before the call is made: some servers send no headers before they have read a request.
+        // Queued before the call, because some servers send no headers until they have read a request.
         requests
             .try_send(wrap(create))
-            .expect("the queue is new and its receiver lives");
+            .expect("a new channel is open and has capacity");
         let mut call = session.request(stream::poll_fn(move |context| queue.poll_recv(context)));
         if options.require_leader {
             let yes = MetadataValue::from_static("true");
             call.metadata_mut().insert("hasleader", yes);
         }
         let mut service =
-            WatchClient::new(channel.clone()).max_decoding_message_size(MESSAGE_BYTES);
-        let answers = service.watch(call).await.map_err(End::Broken)?;
-        let mut answers = answers.into_inner();
-        let created = answers.message().await.map_err(End::Broken)?;
-        let created = created.ok_or_else(|| End::Broken(ended()))?;
+            WatchClient::new(channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
+        let responses = service.watch(call).await.map_err(StreamError::Rpc)?;
+        let mut responses = responses.into_inner();
+        let created = responses.message().await.map_err(StreamError::Rpc)?;
+        let created = created.ok_or_else(|| StreamError::Rpc(stream_closed()))?;
         if created.canceled || !created.created {
-            return Err(End::of(created));
+            return Err(StreamError::from_wire(created));
         }
         let header = created.header.unwrap_or_default();
         let last_revision = if options.start_revision > 0 {
@@ -156,84 +157,88 @@ impl Stream {
         };
         Ok(Stream {
             requests,
-            answers,
+            responses,
             created: header,
             last_revision,
-            pieces: Vec::new(),
+            fragments: Vec::new(),
         })
     }
 
-    /// Waits for the next batch: changes, or a report of progress.
+    /// Waits for the next batch of events or progress notification.
     ///
-    /// Dropping the future loses nothing, so `next` can be used in a `select!`.
+    /// This method is cancel safe.
     ///
     /// # Errors
-    /// Why the stream has ended. There is nothing more to come then.
-    pub async fn next(&mut self) -> Result<Batch, End> {
+    /// Returns why the stream ended. No further batches follow.
+    pub async fn next(&mut self) -> Result<Batch, StreamError> {
         poll_fn(|context| self.poll_next(context)).await
     }
 
-    pub(crate) fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Result<Batch, End>> {
+    pub(crate) fn poll_next(
+        &mut self,
+        context: &mut Context<'_>,
+    ) -> Poll<Result<Batch, StreamError>> {
         loop {
-            let answers = std::pin::Pin::new(&mut self.answers);
-            let answer = match ready!(answers.poll_next(context)) {
-                Some(Ok(answer)) => answer,
-                Some(Err(status)) => return Poll::Ready(Err(End::Broken(status))),
-                None => return Poll::Ready(Err(End::Broken(ended()))),
+            let responses = std::pin::Pin::new(&mut self.responses);
+            let response = match ready!(responses.poll_next(context)) {
+                Some(Ok(response)) => response,
+                Some(Err(status)) => return Poll::Ready(Err(StreamError::Rpc(status))),
+                None => return Poll::Ready(Err(StreamError::Rpc(stream_closed()))),
             };
-            if answer.canceled {
-                return Poll::Ready(Err(End::of(answer)));
+            if response.canceled {
+                return Poll::Ready(Err(StreamError::from_wire(response)));
             }
-            if let Some(batch) = self.take(answer) {
+            if let Some(batch) = self.take(response) {
                 return Poll::Ready(Ok(batch));
             }
         }
     }
 
-    /// Asks the server to report progress: an empty [`Batch`]. It does not come while the watch is behind: ask again later.
+    /// Requests a progress notification, an empty [`Batch`]. The server ignores this while the watch is behind, so
+    /// retry later.
     pub fn request_progress(&self) {
         let request = RequestUnion::ProgressRequest(WatchProgressRequest {});
-        // If the queue is full, others like it wait to be sent. If the stream is gone, `next` says so.
+        // A full queue already holds progress requests, and a closed stream is reported by `next`.
         let _ = self.requests.try_send(wrap(request));
     }
 
-    /// The member's state when the watch began.
+    /// The header of the response that created the watch.
     pub fn created(&self) -> &ResponseHeader {
         &self.created
     }
 
-    /// Every change up to this revision has been delivered. To continue later, watch from the next revision on.
+    /// The revision up to which all events have been delivered. To resume, watch from the next revision.
     pub fn last_revision(&self) -> i64 {
         self.last_revision
     }
 
-    /// The whole revisions that have arrived; none if the last one goes on in the next answer, and is the only one.
-    fn take(&mut self, mut answer: WatchResponse) -> Option<Batch> {
-        if self.pieces.is_empty() && answer.events.is_empty() {
-            self.last_revision = self.last_revision.max(revision(&answer.header));
+    /// Buffers a response and returns the revisions that are now complete, if any.
+    fn take(&mut self, mut response: WatchResponse) -> Option<Batch> {
+        if self.fragments.is_empty() && response.events.is_empty() {
+            self.last_revision = self.last_revision.max(revision(&response.header));
             return Some(Batch {
                 revision: self.last_revision,
                 events: Vec::new(),
             });
         }
-        self.pieces.append(&mut answer.events);
-        // While a watcher catches up, the header names a later revision than its events. So here only they count.
-        let newest = self.pieces.last().map_or(0, of_event);
-        let whole = if answer.fragment {
-            let is_whole = |event: &Event| of_event(event) != newest;
-            self.pieces
+        self.fragments.append(&mut response.events);
+        // While a watcher catches up, the header's revision is ahead of the events, so only the events count here.
+        let newest = self.fragments.last().map_or(0, event_revision);
+        let complete = if response.fragment {
+            let is_complete = |event: &Event| event_revision(event) != newest;
+            self.fragments
                 .iter()
-                .rposition(is_whole)
+                .rposition(is_complete)
                 .map_or(0, |at| at + 1)
         } else {
-            self.pieces.len()
+            self.fragments.len()
         };
-        let rest = self.pieces.split_off(whole);
-        let mut events = std::mem::replace(&mut self.pieces, rest);
-        // Some versions of etcd tell old events to a watcher that starts in the future of a member that lags behind.
+        let rest = self.fragments.split_off(complete);
+        let mut events = std::mem::replace(&mut self.fragments, rest);
+        // Some etcd versions send old events to a watcher whose start revision a lagging member has not reached.
         let last = self.last_revision;
-        events.retain(|event| of_event(event) > last);
-        self.last_revision = events.last().map_or(last, of_event);
+        events.retain(|event| event_revision(event) > last);
+        self.last_revision = events.last().map_or(last, event_revision);
         (!events.is_empty()).then_some(Batch {
             revision: self.last_revision,
             events,
@@ -241,22 +246,22 @@ impl Stream {
     }
 }
 
-impl End {
-    fn of(answer: WatchResponse) -> End {
-        if answer.compact_revision > 0 {
-            End::Compacted(answer.compact_revision)
+impl StreamError {
+    fn from_wire(response: WatchResponse) -> StreamError {
+        if response.compact_revision > 0 {
+            StreamError::Compacted(response.compact_revision)
         } else {
-            End::Refused(answer.cancel_reason)
+            StreamError::Canceled(response.cancel_reason)
         }
     }
 }
 
-fn ended() -> Status {
-    Status::unavailable("the server ended the stream")
+fn stream_closed() -> Status {
+    Status::unavailable("the server closed the stream")
 }
 
-/// The revision of a change.
-pub(crate) fn of_event(event: &Event) -> i64 {
+/// Returns the revision of an event.
+pub(crate) fn event_revision(event: &Event) -> i64 {
     event.kv.as_ref().map_or(0, |kv| kv.mod_revision)
 }
 

@@ -1,8 +1,8 @@
-//! A task that ends with its handle.
+//! A task that is aborted when its handle is dropped.
 
 use tokio::task::JoinHandle;
 
-/// Ends the task when it is dropped.
+/// Aborts the task on drop.
 #[derive(Debug)]
 pub(crate) struct Task(JoinHandle<()>);
 

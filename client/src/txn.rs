@@ -1,28 +1,32 @@
-//! Transactions: if all conditions hold, do one list of operations, else another. All happens at one revision.
+//! Transactions: atomically run one list of operations if all comparisons hold, and another list otherwise.
 
 use holdfast_proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_proto::etcd::etcdserverpb::response_op::Response;
-use holdfast_proto::etcd::etcdserverpb::{self as wire, RequestOp, TxnRequest, TxnResponse};
+use holdfast_proto::etcd::etcdserverpb::{self as wire, RequestOp, TxnRequest};
 
-use crate::keys::bytes;
-use crate::kv::{delete_request, kv, put_request, range_request, revision};
-use crate::{Client, Deleted, Error, KeyValue, Keys, List, ListOptions, PutOptions, Written};
+use crate::client::Client;
+use crate::error::Error;
+use crate::keys::{Keys, bytes};
+use crate::kv::{
+    DeleteResponse, KeyValue, List, ListOptions, PutOptions, PutResponse, delete_request, kv,
+    put_request, range_request, revision,
+};
 
-/// A transaction in the making.
+/// A transaction builder.
 ///
 /// ```no_run
 /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
 /// use holdfast_client::{Compare, Op, Txn};
 ///
-/// // Writes only if nobody has changed the key since it was read.
+/// // Writes only if the key has not changed since it was read.
 /// if let Some(kv) = client.get("config").await? {
 ///     let update = Txn::new()
 ///         .when(Compare::unchanged(&kv))
 ///         .and_then(Op::put("config", "new"))
 ///         .or_else(Op::get("config"));
-///     let answer = client.txn(update).await?;
-///     println!("written: {}", answer.succeeded);
+///     let response = client.txn(update).await?;
+///     println!("written: {}", response.succeeded);
 /// }
 /// # Ok(())
 /// # }
@@ -33,7 +37,7 @@ pub struct Txn {
 }
 
 impl Txn {
-    /// A transaction that does nothing yet.
+    /// Creates an empty transaction.
     pub fn new() -> Txn {
         Txn::default()
     }
@@ -45,50 +49,50 @@ impl Txn {
         self
     }
 
-    /// Adds something to do if the conditions hold.
+    /// Adds an operation to run if the conditions hold.
     #[must_use]
     pub fn and_then(mut self, op: Op) -> Txn {
         self.request.success.push(op.0);
         self
     }
 
-    /// Adds something to do if the conditions do not hold.
+    /// Adds an operation to run if the conditions do not hold.
     #[must_use]
     pub fn or_else(mut self, op: Op) -> Txn {
         self.request.failure.push(op.0);
         self
     }
 
-    /// Whether it writes nothing, whatever its conditions say.
+    /// Returns whether both branches are read-only.
     fn is_read(&self) -> bool {
         let mut ops = self.request.success.iter().chain(&self.request.failure);
         ops.all(|op| matches!(op.request, Some(Request::RequestRange(_))))
     }
 }
 
-/// How a condition compares.
+/// A comparison operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum CompareOp {
-    /// Both are the same.
+    /// The stored value equals the operand.
     Equal,
-    /// What is there is greater.
+    /// The stored value is greater than the operand.
     Greater,
-    /// What is there is less.
+    /// The stored value is less than the operand.
     Less,
-    /// They differ.
+    /// The stored value differs from the operand.
     NotEqual,
 }
 
-/// A condition on a key, or on every key of an interval. A missing key has revisions, version and lease 0, and no
-/// condition on its value holds.
+/// A condition on a key, or on every key in a range. For a missing key, the revisions, version and lease are 0, and
+/// every value comparison is false.
 ///
 /// ```no_run
 /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
 /// use holdfast_client::{Compare, CompareOp, Op, Txn};
 ///
 /// let is_low = Compare::value("fuel", CompareOp::Less, "20");
-/// let nobody = Compare::missing("refuelling");
-/// client.txn(Txn::new().when(is_low).when(nobody).and_then(Op::put("refuelling", ""))).await?;
+/// let is_idle = Compare::missing("refuelling");
+/// client.txn(Txn::new().when(is_low).when(is_idle).and_then(Op::put("refuelling", ""))).await?;
 /// # Ok(())
 /// # }
 /// ```
@@ -96,47 +100,47 @@ pub enum CompareOp {
 pub struct Compare(wire::Compare);
 
 impl Compare {
-    /// Nobody has written or deleted the key since it was read.
+    /// Holds if the key has not been written or deleted since it was read.
     pub fn unchanged(kv: &KeyValue) -> Compare {
         Compare::mod_revision(kv.key.clone(), CompareOp::Equal, kv.mod_revision)
     }
 
-    /// There is no such key.
+    /// Holds if the key does not exist.
     pub fn missing(key: impl Into<Keys>) -> Compare {
         Compare::create_revision(key, CompareOp::Equal, 0)
     }
 
     /// Compares the revision of the last write.
-    pub fn mod_revision(keys: impl Into<Keys>, op: CompareOp, than: i64) -> Compare {
-        let than = TargetUnion::ModRevision(than);
-        Compare::new(keys.into(), op, CompareTarget::Mod, than)
+    pub fn mod_revision(keys: impl Into<Keys>, op: CompareOp, operand: i64) -> Compare {
+        let operand = TargetUnion::ModRevision(operand);
+        Compare::new(keys.into(), op, CompareTarget::Mod, operand)
     }
 
     /// Compares the revision that created the key.
-    pub fn create_revision(keys: impl Into<Keys>, op: CompareOp, than: i64) -> Compare {
-        let than = TargetUnion::CreateRevision(than);
-        Compare::new(keys.into(), op, CompareTarget::Create, than)
+    pub fn create_revision(keys: impl Into<Keys>, op: CompareOp, operand: i64) -> Compare {
+        let operand = TargetUnion::CreateRevision(operand);
+        Compare::new(keys.into(), op, CompareTarget::Create, operand)
     }
 
     /// Compares the number of writes since creation.
-    pub fn version(keys: impl Into<Keys>, op: CompareOp, than: i64) -> Compare {
-        let than = TargetUnion::Version(than);
-        Compare::new(keys.into(), op, CompareTarget::Version, than)
+    pub fn version(keys: impl Into<Keys>, op: CompareOp, operand: i64) -> Compare {
+        let operand = TargetUnion::Version(operand);
+        Compare::new(keys.into(), op, CompareTarget::Version, operand)
     }
 
     /// Compares the value, byte by byte.
-    pub fn value(keys: impl Into<Keys>, op: CompareOp, than: impl Into<Vec<u8>>) -> Compare {
-        let than = TargetUnion::Value(bytes(than));
-        Compare::new(keys.into(), op, CompareTarget::Value, than)
+    pub fn value(keys: impl Into<Keys>, op: CompareOp, operand: impl Into<Vec<u8>>) -> Compare {
+        let operand = TargetUnion::Value(bytes(operand));
+        Compare::new(keys.into(), op, CompareTarget::Value, operand)
     }
 
     /// Compares the lease.
-    pub fn lease(keys: impl Into<Keys>, op: CompareOp, than: i64) -> Compare {
-        let than = TargetUnion::Lease(than);
-        Compare::new(keys.into(), op, CompareTarget::Lease, than)
+    pub fn lease(keys: impl Into<Keys>, op: CompareOp, operand: i64) -> Compare {
+        let operand = TargetUnion::Lease(operand);
+        Compare::new(keys.into(), op, CompareTarget::Lease, operand)
     }
 
-    fn new(keys: Keys, op: CompareOp, target: CompareTarget, than: TargetUnion) -> Compare {
+    fn new(keys: Keys, op: CompareOp, target: CompareTarget, operand: TargetUnion) -> Compare {
         let (key, range_end) = keys.into_wire();
         let result = match op {
             CompareOp::Equal => CompareResult::Equal,
@@ -149,19 +153,19 @@ impl Compare {
             target: target.into(),
             key,
             range_end,
-            target_union: Some(than),
+            target_union: Some(operand),
         })
     }
 }
 
-/// One thing that a transaction does.
+/// An operation in a transaction.
 ///
 /// ```no_run
 /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
-/// use holdfast_client::{Op, OpAnswer, Txn};
+/// use holdfast_client::{Op, OpResponse, Txn};
 ///
 /// let swap = Txn::new().and_then(Op::take("old")).and_then(Op::put("new", "1"));
-/// if let [OpAnswer::Delete(old), _] = &client.txn(swap).await?.answers[..] {
+/// if let [OpResponse::Delete(old), _] = &client.txn(swap).await?.responses[..] {
 ///     println!("{} keys were there", old.deleted);
 /// }
 /// # Ok(())
@@ -176,7 +180,7 @@ impl Op {
         Op::get_with(keys, ListOptions::default())
     }
 
-    /// Reads keys in another way.
+    /// Reads keys with options.
     pub fn get_with(keys: impl Into<Keys>, options: ListOptions) -> Op {
         Op::new(Request::RequestRange(range_request(keys.into(), options)))
     }
@@ -186,7 +190,7 @@ impl Op {
         Op::put_with(key, value, PutOptions::default())
     }
 
-    /// Writes a key in another way.
+    /// Writes a key with options.
     pub fn put_with(key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>, options: PutOptions) -> Op {
         let request = put_request(bytes(key), bytes(value), options);
         Op::new(Request::RequestPut(request))
@@ -200,7 +204,7 @@ impl Op {
         )))
     }
 
-    /// Deletes keys, and answers with what they were.
+    /// Deletes keys and returns their previous values.
     pub fn take(keys: impl Into<Keys>) -> Op {
         Op::new(Request::RequestDeleteRange(delete_request(
             keys.into(),
@@ -208,7 +212,7 @@ impl Op {
         )))
     }
 
-    /// A transaction with conditions of its own.
+    /// Runs a nested transaction.
     pub fn txn(txn: Txn) -> Op {
         Op::new(Request::RequestTxn(txn.request))
     }
@@ -220,65 +224,64 @@ impl Op {
     }
 }
 
-/// What a transaction did.
+/// The result of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TxnAnswer {
-    /// The revision that the transaction made; the current one if it changed nothing. 0 for a transaction within
-    /// another one.
+pub struct TxnResponse {
+    /// The revision of the transaction, or the current revision if it changed nothing. 0 for a nested transaction.
     pub revision: i64,
     /// Whether the conditions held.
     pub succeeded: bool,
-    /// The answers to the operations of the branch taken, in their order.
-    pub answers: Vec<OpAnswer>,
+    /// The responses to the operations of the executed branch, in order.
+    pub responses: Vec<OpResponse>,
 }
 
-/// The answer to one operation of a transaction. The answers within have no revision: it is that of the transaction.
+/// The response to one operation of a transaction. Its `revision` is unset; use the transaction's.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum OpAnswer {
-    /// The answer to [`Op::get`].
+pub enum OpResponse {
+    /// The response to [`Op::get`].
     Get(List),
-    /// The answer to [`Op::put`].
-    Put(Written),
-    /// The answer to [`Op::delete`].
-    Delete(Deleted),
-    /// The answer to [`Op::txn`].
-    Txn(TxnAnswer),
+    /// The response to [`Op::put`].
+    Put(PutResponse),
+    /// The response to [`Op::delete`].
+    Delete(DeleteResponse),
+    /// The response to [`Op::txn`].
+    Txn(TxnResponse),
 }
 
-impl TxnAnswer {
-    fn of(answer: TxnResponse) -> Result<TxnAnswer, Error> {
-        let answers = answer.responses.into_iter().map(|op| {
+impl TxnResponse {
+    fn from_wire(response: wire::TxnResponse) -> Result<TxnResponse, Error> {
+        let responses = response.responses.into_iter().map(|op| {
             Ok(match op.response {
-                Some(Response::ResponseRange(range)) => OpAnswer::Get(List::of(range)),
-                Some(Response::ResponsePut(put)) => OpAnswer::Put(Written::of(put)),
+                Some(Response::ResponseRange(range)) => OpResponse::Get(List::from_wire(range)),
+                Some(Response::ResponsePut(put)) => OpResponse::Put(PutResponse::from_wire(put)),
                 Some(Response::ResponseDeleteRange(delete)) => {
-                    OpAnswer::Delete(Deleted::of(delete))
+                    OpResponse::Delete(DeleteResponse::from_wire(delete))
                 }
-                Some(Response::ResponseTxn(txn)) => OpAnswer::Txn(TxnAnswer::of(txn)?),
-                None => return Err(Error::protocol("an operation without an answer")),
+                Some(Response::ResponseTxn(txn)) => OpResponse::Txn(TxnResponse::from_wire(txn)?),
+                None => return Err(Error::protocol("missing response for an operation")),
             })
         });
-        Ok(TxnAnswer {
-            revision: revision(&answer.header),
-            succeeded: answer.succeeded,
-            answers: answers.collect::<Result<_, _>>()?,
+        Ok(TxnResponse {
+            revision: revision(&response.header),
+            succeeded: response.succeeded,
+            responses: responses.collect::<Result<_, _>>()?,
         })
     }
 }
 
 impl Client {
-    /// Carries a transaction out, all of it or nothing. See [`Txn`].
+    /// Executes a transaction atomically. See [`Txn`].
     ///
     /// # Errors
-    /// After [`Error::Unknown`] the transaction may have been carried out. Conditions that do not hold are no error.
-    pub async fn txn(&self, txn: Txn) -> Result<TxnAnswer, Error> {
+    /// After [`Error::Unknown`] the transaction may have been applied. A failed condition is not an error.
+    pub async fn txn(&self, txn: Txn) -> Result<TxnResponse, Error> {
         let send = |channel, request| async move { kv(channel).txn(request).await };
-        let answer = if txn.is_read() {
+        let response = if txn.is_read() {
             self.read(txn.request, send).await
         } else {
             self.write(txn.request, send).await
         };
-        TxnAnswer::of(answer?)
+        TxnResponse::from_wire(response?)
     }
 }
 
@@ -287,14 +290,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_transaction_is_harmless_to_repeat_only_if_no_branch_writes() {
+    fn transaction_is_read_only_if_no_branch_writes() {
         let read = Txn::new()
             .when(Compare::missing("a"))
             .and_then(Op::get("a"));
         assert!(read.is_read());
         assert!(!read.clone().or_else(Op::put("a", "1")).is_read());
         assert!(!Txn::new().and_then(Op::delete("a")).is_read());
-        // It may write further down.
+        // A nested transaction may contain writes.
         assert!(!Txn::new().and_then(Op::txn(read)).is_read());
     }
 }

@@ -1,7 +1,7 @@
-//! A watch that goes on: over lost connections, lost leaders and restarted members, and past a compaction.
+//! A watch that resumes after disconnects, leader changes and restarts, and resyncs after a compaction.
 //!
-//! After each break, the cluster is asked how far it is, before another stream is opened. So a watch notices a cluster that
-//! was restored from a snapshot, whose revisions begin again further back: it would wait for ever otherwise.
+//! Before reopening a stream, the watch checks the cluster's current revision. This detects a cluster that was restored
+//! from a snapshot, whose revision has gone backwards; the watch would otherwise wait forever.
 
 use std::fmt;
 use std::future::poll_fn;
@@ -17,153 +17,153 @@ use holdfast_proto::etcd::mvccpb::event::EventType as WireType;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
-use crate::kv::{range_request, revision};
-use crate::stream::{Batch, End, Stream, StreamOptions};
-use crate::{Client, Code, Error, KeyValue, Keys, ListOptions};
+use crate::client::Client;
+use crate::error::{Code, Error};
+use crate::keys::Keys;
+use crate::kv::{KeyValue, ListOptions, range_request, revision};
+use crate::stream::{Batch, Stream, StreamError, StreamOptions};
 
-/// The pause after a second break without any news between; twice as long after each further one. After the first break
-/// there is none.
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
-const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+/// The first reconnect is immediate. If the stream fails again without delivering anything, the backoff starts at this
+/// value and doubles.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(2);
 
-/// How long a member may take to accept a watch.
-const OPENING: Duration = Duration::from_secs(3);
+/// The timeout for a member to accept a watch.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How many keys are read at once when the whole state is read. Each page has a deadline of its own, so any state can be
-/// read; if a page is too much, the next attempt asks for less.
-const PAGE: i64 = 10_000;
+/// The number of keys per page when listing the state. Each page has its own timeout, so the total size is unbounded.
+/// If a page is too large or too slow, the next attempt uses a smaller one.
+const PAGE_SIZE: i64 = 10_000;
 
-/// What a watch reports. The default is every change from now on.
+/// Options for a watch. The default reports every change from now on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WatchOptions {
-    /// First revision to report; 0 for the next one. If the store is not that far, it has lost something, and the watch
-    /// begins with [`Why::Replaced`].
+    /// The first revision to report, or 0 for the next one. If the store has not reached the preceding revision, it has
+    /// lost history, and the watch starts with [`ResyncReason::HistoryReplaced`].
     pub start_revision: i64,
-    /// Report the previous version of the key with each change.
+    /// Includes the previous version of the key in each event.
     pub prev_kv: bool,
-    /// Leave writes out.
+    /// Filters out put events.
     pub no_put: bool,
-    /// Leave deletions out.
+    /// Filters out delete events.
     pub no_delete: bool,
 }
 
-/// What a [`Watch`] tells.
+/// An update from a [`Watch`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Update {
-    /// All changes of one or more revisions, in their order.
+    /// All events of one or more revisions, in order.
     Changes(Vec<Event>),
-    /// A bookmark: nothing else has happened up to this revision.
+    /// A progress notification: there are no further events up to this revision.
     Progress(i64),
-    /// The keys as they are now. Forget what you knew about them: what happened before is not told.
+    /// The current state of all watched keys. Replace any local state with it; earlier events are not delivered.
     State {
-        /// The revision at which they are so.
+        /// The revision of the state.
         revision: i64,
-        /// The keys, in their order.
+        /// The keys, sorted.
         kvs: Vec<KeyValue>,
-        /// Why this is told.
-        why: Why,
+        /// Why the full state is delivered.
+        reason: ResyncReason,
     },
 }
 
-/// Why a [`Watch`] tells the whole state.
+/// Why a [`Watch`] delivers the full state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Why {
-    /// The watch has just begun, by [`Client::list_and_watch`].
-    Beginning,
-    /// The watch was interrupted, and a compaction has removed what happened meanwhile.
+pub enum ResyncReason {
+    /// This is the initial list of [`Client::list_and_watch`].
+    Initial,
+    /// The watch was interrupted, and the missed events have been compacted.
     Compacted,
-    /// This is not the history that was watched before: the cluster was restored from a snapshot, or is another one.
-    /// Revisions may be smaller than before.
-    Replaced,
+    /// The cluster was restored from a snapshot, or is a different cluster. Revisions may be lower than before.
+    HistoryReplaced,
 }
 
-/// One change of one key.
+/// A change to one key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Event {
     /// Whether the key was written or deleted.
     pub event_type: EventType,
     /// The new version. For a deletion: only the key, and as `mod_revision` the revision that deleted it.
     pub kv: KeyValue,
-    /// The previous version, if [`WatchOptions::prev_kv`] asked for it and the store still has it.
+    /// The previous version, if [`WatchOptions::prev_kv`] was set and the store still has it.
     pub prev_kv: Option<KeyValue>,
 }
 
-/// What happened to a key.
+/// The type of an [`Event`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum EventType {
-    /// It was written.
+    /// The key was written.
     #[default]
     Put,
-    /// It was deleted.
+    /// The key was deleted.
     Delete,
 }
 
 impl Event {
-    fn of(wire: mvccpb::Event) -> Event {
+    fn from_wire(wire: mvccpb::Event) -> Event {
         let event_type = match wire.r#type() {
             WireType::Put => EventType::Put,
             WireType::Delete => EventType::Delete,
         };
         Event {
             event_type,
-            kv: wire.kv.map(KeyValue::of).unwrap_or_default(),
-            prev_kv: wire.prev_kv.map(KeyValue::of),
+            kv: wire.kv.map(KeyValue::from_wire).unwrap_or_default(),
+            prev_kv: wire.prev_kv.map(KeyValue::from_wire),
         }
     }
 }
 
-/// Changes of some keys, for ever.
+/// A watch on a range of keys that reconnects automatically.
 ///
-/// - Every change is told once and in order, whatever happens to connections and members. If that is impossible, the watch
-///   tells the present state instead, and why.
-/// - Nothing is fetched faster than [`next`](Watch::next) is called, apart from a few MiB.
-/// - Dropping the watch ends it.
+/// - Every event is delivered exactly once and in order, despite connection and member failures. If that is impossible,
+///   the watch delivers the current state and the reason instead.
+/// - At most a few MiB are buffered ahead of [`next`](Watch::next).
+/// - Dropping the watch cancels it.
 pub struct Watch {
-    place: Place,
-    work: Work,
-    /// The pause before the next attempt; none as long as there is news.
-    pause: Duration,
+    cursor: Cursor,
+    connection: Connection,
+    /// The backoff before the next reconnect. Reset to zero by every batch.
+    backoff: Duration,
 }
 
-/// What the watch is doing. Work that has begun goes on in the next call of `next`, if the future of the last one was
-/// dropped.
-enum Work {
+/// The connection state. It is stored here so that a reconnect continues if the future of `next` is dropped.
+enum Connection {
     Connecting(Pin<Box<dyn Future<Output = Result<Step, Error>> + Send>>),
     Watching(Box<Stream>),
 }
 
-/// What an attempt led to.
+/// The result of a connection attempt.
 enum Step {
     Opened(Box<Stream>),
     Listed(Listed),
 }
 
-/// A state to be told.
+/// A full state to deliver.
 struct Listed {
     cluster: u64,
     revision: i64,
     kvs: Vec<KeyValue>,
-    why: Why,
+    reason: ResyncReason,
 }
 
-/// Up to where everything was told, and how to recognise the history.
+/// The position of a watch, and what is needed to verify that the history is unchanged.
 #[derive(Clone)]
-struct Place {
+struct Cursor {
     client: Client,
     keys: Keys,
     options: WatchOptions,
-    /// Everything up to this revision was told, so the store has had it.
+    /// Everything up to this revision has been delivered, so the store must have reached it.
     reached: i64,
     cluster: u64,
-    /// The last change that was told.
-    last: Option<Last>,
-    /// Why the whole state must be told before anything else.
-    gap: Option<Why>,
+    /// The last delivered event.
+    last: Option<LastEvent>,
+    /// Set if the full state must be delivered before any further events.
+    resync: Option<ResyncReason>,
 }
 
-/// A change that the history must still have after a break.
+/// An event that must still be in the history after a reconnect.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Last {
+struct LastEvent {
     key: Bytes,
     revision: i64,
     is_put: bool,
@@ -172,14 +172,14 @@ struct Last {
 impl fmt::Debug for Watch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Watch")
-            .field("keys", &self.place.keys)
-            .field("revision", &self.place.reached)
+            .field("keys", &self.cursor.keys)
+            .field("revision", &self.cursor.reached)
             .finish_non_exhaustive()
     }
 }
 
 impl Client {
-    /// Watches keys from now on: no change is missed that is made after this has returned. See [`Watch`].
+    /// Watches keys from now on. No change made after this method returns is missed. See [`Watch`].
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -189,7 +189,7 @@ impl Client {
     /// loop {
     ///     match watch.next().await? {
     ///         Update::Changes(events) => println!("{} changes", events.len()),
-    ///         Update::State { kvs, why, .. } => println!("changes were lost ({why:?}); now there are {} keys", kvs.len()),
+    ///         Update::State { kvs, reason, .. } => println!("changes were lost ({reason:?}); now there are {} keys", kvs.len()),
     ///         Update::Progress(_) => {}
     ///     }
     /// }
@@ -202,13 +202,13 @@ impl Client {
         self.watch_with(keys, WatchOptions::default()).await
     }
 
-    /// Watches keys in another way, such as from a revision on.
+    /// Watches keys with options, for example from a given revision.
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
     /// use holdfast_client::WatchOptions;
     ///
-    /// // Goes on where another process stopped.
+    /// // Resumes where another process stopped.
     /// let known = 1_234;
     /// let options = WatchOptions { start_revision: known + 1, ..WatchOptions::default() };
     /// let mut watch = client.watch_with("config", options).await?;
@@ -218,24 +218,24 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// See [`Error`]. If the start revision is compacted already, [`Watch::next`] tells the present state.
+    /// See [`Error`]. If the start revision is already compacted, [`Watch::next`] delivers the current state.
     pub async fn watch_with(
         &self,
         keys: impl Into<Keys>,
         options: WatchOptions,
     ) -> Result<Watch, Error> {
-        let mut place = Place::new(self, keys.into(), options);
-        let (header, _) = place.ask(None).await?;
-        place.cluster = header.cluster_id;
-        place.reached = match options.start_revision {
+        let mut cursor = Cursor::new(self, keys.into(), options);
+        let (header, _) = cursor.probe(None).await?;
+        cursor.cluster = header.cluster_id;
+        cursor.reached = match options.start_revision {
             start if start > 0 => start - 1,
             _ => header.revision,
         };
-        place.gap = (place.reached > header.revision).then_some(Why::Replaced);
-        Ok(Watch::at(place))
+        cursor.resync = (cursor.reached > header.revision).then_some(ResyncReason::HistoryReplaced);
+        Ok(Watch::at(cursor))
     }
 
-    /// Tells the keys as they are, then every change of them. The first [`Update`] is the state.
+    /// Lists keys and then watches them. The first [`Update`] is the current state.
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -249,95 +249,100 @@ impl Client {
     /// # }
     /// ```
     pub fn list_and_watch(&self, keys: impl Into<Keys>) -> Watch {
-        let mut place = Place::new(self, keys.into(), WatchOptions::default());
-        place.gap = Some(Why::Beginning);
-        Watch::at(place)
+        let mut cursor = Cursor::new(self, keys.into(), WatchOptions::default());
+        cursor.resync = Some(ResyncReason::Initial);
+        Watch::at(cursor)
     }
 }
 
 impl Watch {
-    fn at(place: Place) -> Watch {
+    fn at(cursor: Cursor) -> Watch {
         Watch {
-            work: Work::Connecting(Box::pin(place.clone().begin())),
-            place,
-            pause: Duration::ZERO,
+            connection: Connection::Connecting(Box::pin(cursor.clone().begin())),
+            cursor,
+            backoff: Duration::ZERO,
         }
     }
 
-    /// Waits for news, however long the cluster is away.
+    /// Waits for the next update, indefinitely if the cluster is unavailable.
     ///
-    /// Dropping the future loses nothing, so `next` can be used in a `select!`.
+    /// This method is cancel safe.
     ///
     /// # Errors
-    /// [`Error::Refused`] if the user may not read these keys, or there can be no such keys. The watch stays where it is,
-    /// and calling `next` again tries again.
+    /// [`Error::Rejected`] if the user is not permitted to read these keys or the range is invalid. The watch keeps its
+    /// position, and calling `next` again retries.
     pub async fn next(&mut self) -> Result<Update, Error> {
         poll_fn(|context| self.poll_next(context)).await
     }
 
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Result<Update, Error>> {
         loop {
-            match &mut self.work {
-                Work::Connecting(work) => match ready!(work.as_mut().poll(context)) {
-                    Ok(Step::Opened(stream)) => self.work = Work::Watching(stream),
-                    Ok(Step::Listed(listed)) => {
-                        self.place.take_state(&listed);
-                        let next = self.place.clone().begin();
-                        self.work = Work::Connecting(Box::pin(next));
-                        return Poll::Ready(Ok(Update::State {
-                            revision: listed.revision,
-                            kvs: listed.kvs,
-                            why: listed.why,
-                        }));
+            match &mut self.connection {
+                Connection::Connecting(connection) => {
+                    match ready!(connection.as_mut().poll(context)) {
+                        Ok(Step::Opened(stream)) => self.connection = Connection::Watching(stream),
+                        Ok(Step::Listed(listed)) => {
+                            self.cursor.advance_to_state(&listed);
+                            let next = self.cursor.clone().begin();
+                            self.connection = Connection::Connecting(Box::pin(next));
+                            return Poll::Ready(Ok(Update::State {
+                                revision: listed.revision,
+                                kvs: listed.kvs,
+                                reason: listed.reason,
+                            }));
+                        }
+                        Err(error) => {
+                            self.reconnect();
+                            return Poll::Ready(Err(error));
+                        }
                     }
-                    Err(error) => {
-                        self.go_on();
-                        return Poll::Ready(Err(error));
-                    }
-                },
-                Work::Watching(stream) => match ready!(stream.poll_next(context)) {
+                }
+                Connection::Watching(stream) => match ready!(stream.poll_next(context)) {
                     Ok(batch) => {
-                        self.pause = Duration::ZERO;
-                        self.place.take_batch(&batch);
+                        self.backoff = Duration::ZERO;
+                        self.cursor.advance_past_batch(&batch);
                         if batch.events.is_empty() {
                             return Poll::Ready(Ok(Update::Progress(batch.revision)));
                         }
-                        let events = batch.events.into_iter().map(Event::of).collect();
+                        let events = batch.events.into_iter().map(Event::from_wire).collect();
                         return Poll::Ready(Ok(Update::Changes(events)));
                     }
                     Err(end) => {
-                        tracing::debug!(revision = self.place.reached, "a watch goes on: {end}");
-                        if let End::Compacted(_) = end {
-                            self.place.gap = Some(Why::Compacted);
+                        tracing::debug!(
+                            revision = self.cursor.reached,
+                            "reconnecting watch: {end}"
+                        );
+                        if let StreamError::Compacted(_) = end {
+                            self.cursor.resync = Some(ResyncReason::Compacted);
                         }
-                        self.go_on();
+                        self.reconnect();
                     }
                 },
             }
         }
     }
 
-    /// Begins to look for another stream.
-    fn go_on(&mut self) {
-        let next = self.place.clone().go_on(self.pause);
-        self.work = Work::Connecting(Box::pin(next));
-        self.pause = (self.pause * 2).clamp(FIRST_PAUSE, LONGEST_PAUSE);
+    /// Starts a reconnect.
+    fn reconnect(&mut self) {
+        let next = self.cursor.clone().reconnect(self.backoff);
+        self.connection = Connection::Connecting(Box::pin(next));
+        self.backoff = (self.backoff * 2).clamp(INITIAL_BACKOFF, MAX_BACKOFF);
     }
 
-    /// Everything up to this revision has been told. To go on in another process, keep it and begin with the next one
-    /// ([`WatchOptions::start_revision`]).
+    /// Returns the revision up to which everything has been delivered. To resume in another process, save it and set
+    /// [`WatchOptions::start_revision`] to the next revision.
     pub fn revision(&self) -> i64 {
-        self.place.reached
+        self.cursor.reached
     }
 
-    /// Asks for an [`Update::Progress`] soon. It does not come while the watch is behind or interrupted: ask again later.
+    /// Requests an [`Update::Progress`]. None is delivered while the watch is behind or reconnecting, so retry later.
     pub fn request_progress(&self) {
-        if let Work::Watching(stream) = &self.work {
+        if let Connection::Watching(stream) = &self.connection {
             stream.request_progress();
         }
     }
 
-    /// The same as a `Stream`, for programs that are made of them. It ends after an error.
+    /// Converts the watch into a `Stream`, which ends after the first error.
     pub fn into_stream(self) -> impl stream::Stream<Item = Result<Update, Error>> + Send {
         stream::try_unfold(self, async |mut watch| {
             let update = watch.next().await?;
@@ -346,35 +351,35 @@ impl Watch {
     }
 }
 
-impl Place {
-    fn new(client: &Client, keys: Keys, options: WatchOptions) -> Place {
-        Place {
+impl Cursor {
+    fn new(client: &Client, keys: Keys, options: WatchOptions) -> Cursor {
+        Cursor {
             client: client.clone(),
             keys,
             options,
             reached: 0,
             cluster: 0,
             last: None,
-            gap: None,
+            resync: None,
         }
     }
 
-    fn take_state(&mut self, listed: &Listed) {
+    fn advance_to_state(&mut self, listed: &Listed) {
         let newest = listed.kvs.iter().max_by_key(|kv| kv.mod_revision);
-        self.last = newest.map(|kv| Last {
+        self.last = newest.map(|kv| LastEvent {
             key: Bytes::copy_from_slice(&kv.key),
             revision: kv.mod_revision,
             is_put: true,
         });
         self.reached = listed.revision;
         self.cluster = listed.cluster;
-        self.gap = None;
+        self.resync = None;
     }
 
-    fn take_batch(&mut self, batch: &Batch) {
+    fn advance_past_batch(&mut self, batch: &Batch) {
         self.reached = batch.revision;
         if let Some((event, kv)) = batch.events.last().and_then(|e| Some((e, e.kv.as_ref()?))) {
-            self.last = Some(Last {
+            self.last = Some(LastEvent {
                 key: Bytes::copy_from_slice(&kv.key),
                 revision: kv.mod_revision,
                 is_put: event.r#type() == WireType::Put,
@@ -382,26 +387,26 @@ impl Place {
         }
     }
 
-    /// Opens the first stream after the cluster was asked: its history need not be checked again.
+    /// Opens a stream right after a successful read, skipping the history check.
     async fn begin(self) -> Result<Step, Error> {
-        if self.gap.is_none()
+        if self.resync.is_none()
             && let Ok(stream) = self.open().await
         {
             return Ok(Step::Opened(Box::new(stream)));
         }
-        self.go_on(Duration::ZERO).await
+        self.reconnect(Duration::ZERO).await
     }
 
-    /// Tries until there is a stream again, or a state to be told.
-    async fn go_on(self, mut pause: Duration) -> Result<Step, Error> {
+    /// Retries until a stream is open or there is a full state to deliver.
+    async fn reconnect(self, mut backoff: Duration) -> Result<Step, Error> {
         loop {
-            if !pause.is_zero() {
-                sleep(pause).await;
+            if !backoff.is_zero() {
+                sleep(backoff).await;
             }
             match self.attempt().await {
-                Err(error) if error.is_passing() => {
-                    tracing::debug!("a watch cannot go on yet: {error}");
-                    pause = (pause * 2).clamp(FIRST_PAUSE, LONGEST_PAUSE);
+                Err(error) if error.is_transient() => {
+                    tracing::debug!("failed to reconnect watch: {error}");
+                    backoff = (backoff * 2).clamp(INITIAL_BACKOFF, MAX_BACKOFF);
                 }
                 done => return done,
             }
@@ -409,33 +414,33 @@ impl Place {
     }
 
     async fn attempt(&self) -> Result<Step, Error> {
-        if let Some(why) = self.gap {
-            return self.list(why).await;
+        if let Some(reason) = self.resync {
+            return self.list(reason).await;
         }
         if !self.has_same_history().await? {
-            return self.list(Why::Replaced).await;
+            return self.list(ResyncReason::HistoryReplaced).await;
         }
         match self.open().await {
             Ok(stream) => Ok(Step::Opened(Box::new(stream))),
-            Err(End::Compacted(_)) => self.list(Why::Compacted).await,
-            Err(End::Broken(status)) => Err(Error::of_call(&status)),
-            Err(End::Refused(reason)) => Err(self.refusal(reason)),
+            Err(StreamError::Compacted(_)) => self.list(ResyncReason::Compacted).await,
+            Err(StreamError::Rpc(status)) => Err(Error::from_status(&status)),
+            Err(StreamError::Canceled(reason)) => Err(self.cancel_error(reason)),
         }
     }
 
-    /// What it means that the server does not want the watcher.
-    fn refusal(&self, message: String) -> Error {
-        if message.is_empty() || self.client.session.is_over(&message) {
-            Error::NotDone { message }
+    /// Classifies the server's reason for canceling a watch.
+    fn cancel_error(&self, message: String) -> Error {
+        if message.is_empty() || self.client.session.is_token_expired(&message) {
+            Error::NotApplied { message }
         } else if message.ends_with("permission denied") {
-            Error::of_call(&Status::permission_denied(message))
+            Error::from_status(&Status::permission_denied(message))
         } else {
-            Error::of_call(&Status::invalid_argument(message))
+            Error::from_status(&Status::invalid_argument(message))
         }
     }
 
-    /// Opens a stream on the member whose turn it is.
-    async fn open(&self) -> Result<Stream, End> {
+    /// Opens a stream on the next member.
+    async fn open(&self) -> Result<Stream, StreamError> {
         let options = StreamOptions {
             start_revision: self.reached + 1,
             prev_kv: self.options.prev_kv,
@@ -447,27 +452,34 @@ impl Place {
         };
         let member = self.client.members.next(Instant::now());
         let session = &self.client.session;
-        let patience = OPENING.min(self.client.request_timeout);
-        let opened = Stream::open(&member.channel(), session, &self.keys, &options, patience).await;
+        let open_timeout = OPEN_TIMEOUT.min(self.client.request_timeout);
+        let opened = Stream::open(
+            &member.channel(),
+            session,
+            &self.keys,
+            &options,
+            open_timeout,
+        )
+        .await;
         match &opened {
-            Err(End::Broken(status)) => {
-                member.renew(status);
-                member.failed(Instant::now());
+            Err(StreamError::Rpc(status)) => {
+                member.reset_channel_if_dead(status);
+                member.record_failure(Instant::now());
             }
-            _ => member.answered(),
+            _ => member.record_success(),
         }
         opened
     }
 
-    /// Whether the cluster still has what was told. A cluster that was restored from a snapshot can have the same id, so
-    /// revisions and the last change are compared, too.
+    /// Returns whether the cluster still has the delivered history. A restored cluster can have the same ID, so the
+    /// revision and the last event are compared too.
     async fn has_same_history(&self) -> Result<bool, Error> {
-        let (header, has_last) = match self.ask(self.last.as_ref()).await {
-            Ok(answer) => answer,
-            // The last change is too old to be looked up.
-            Err(Error::Compacted) => self.ask(None).await?,
-            // The store never had this revision.
-            Err(Error::Refused {
+        let (header, has_last) = match self.probe(self.last.as_ref()).await {
+            Ok(response) => response,
+            // The last event has been compacted and cannot be checked.
+            Err(Error::Compacted) => self.probe(None).await?,
+            // The store has not reached this revision.
+            Err(Error::Rejected {
                 code: Code::OutOfRange,
                 ..
             }) => return Ok(false),
@@ -476,9 +488,9 @@ impl Place {
         Ok(has_last && header.cluster_id == self.cluster && header.revision >= self.reached)
     }
 
-    /// Asks the cluster how far it is, and whether it has this change. The read is linearizable, so a member that lags
-    /// behind catches up first.
-    async fn ask(&self, last: Option<&Last>) -> Result<(ResponseHeader, bool), Error> {
+    /// Returns the cluster's current header and whether its history contains `last`. The read is linearizable, so a
+    /// lagging member catches up first.
+    async fn probe(&self, last: Option<&LastEvent>) -> Result<(ResponseHeader, bool), Error> {
         let (key, revision) = match last {
             Some(last) => (last.key.clone(), last.revision),
             None => (self.keys.clone().into_wire().0, 0),
@@ -489,20 +501,20 @@ impl Place {
             keys_only: true,
             ..RangeRequest::default()
         };
-        let answer = self.client.range(request).await?;
-        let header = answer.header;
-        let header = header.ok_or_else(|| Error::protocol("an answer without a header"))?;
-        let has_last = last.is_none_or(|last| match answer.kvs.first() {
+        let response = self.client.range(request).await?;
+        let header = response.header;
+        let header = header.ok_or_else(|| Error::protocol("missing response header"))?;
+        let has_last = last.is_none_or(|last| match response.kvs.first() {
             Some(kv) => last.is_put && kv.mod_revision == last.revision,
             None => !last.is_put,
         });
         Ok((header, has_last))
     }
 
-    /// Reads all keys at one revision.
-    async fn list(&self, why: Why) -> Result<Step, Error> {
+    /// Lists all keys at one revision, in pages.
+    async fn list(&self, reason: ResyncReason) -> Result<Step, Error> {
         let first = ListOptions {
-            limit: PAGE,
+            limit: PAGE_SIZE,
             ..ListOptions::default()
         };
         let first = range_request(self.keys.clone(), first);
@@ -511,20 +523,20 @@ impl Place {
             cluster: 0,
             revision: 0,
             kvs: Vec::new(),
-            why,
+            reason,
         };
         loop {
-            let answer = match self.client.range(request.clone()).await {
-                Ok(answer) => answer,
-                // It took too long, or is too long.
-                Err(Error::Unknown { .. } | Error::Done { .. }) if request.limit > 1 => {
+            let response = match self.client.range(request.clone()).await {
+                Ok(response) => response,
+                // The page timed out or was too large.
+                Err(Error::Unknown { .. } | Error::BadResponse { .. }) if request.limit > 1 => {
                     request.limit = (request.limit / 4).max(1);
                     continue;
                 }
-                // A compaction has overtaken the pages, or another history has replaced them.
+                // The revision was compacted during pagination, or the history was replaced.
                 Err(
                     Error::Compacted
-                    | Error::Refused {
+                    | Error::Rejected {
                         code: Code::OutOfRange,
                         ..
                     },
@@ -536,12 +548,15 @@ impl Place {
                 Err(error) => return Err(error),
             };
             if request.revision == 0 {
-                listed.cluster = answer.header.as_ref().map_or(0, |header| header.cluster_id);
-                listed.revision = revision(&answer.header);
+                listed.cluster = response
+                    .header
+                    .as_ref()
+                    .map_or(0, |header| header.cluster_id);
+                listed.revision = revision(&response.header);
                 request.revision = listed.revision;
             }
-            let more = answer.more;
-            listed.kvs.extend(KeyValue::all_of(answer.kvs));
+            let more = response.more;
+            listed.kvs.extend(KeyValue::from_wire_list(response.kvs));
             match listed.kvs.last() {
                 Some(last) if more => request.key = [&last.key[..], b"\0"].concat().into(),
                 _ => return Ok(Step::Listed(listed)),

@@ -13,4 +13,4 @@ export ANSWERS=$PWD/target/cel.json.gz
 CGO_ENABLED=0 go -C jepsen/kubernetes run -trimpath ./cel "$cel/subject.yaml" "${SEED:-1}" 12000 >target/cel.json
 gzip <target/cel.json >"$ANSWERS"
 cargo test --workspace --locked --test cel
-CASES=owners: cargo test --workspace --locked --test api -- --ignored --nocapture --test-threads=1 kube_apiserver
+CASES=ownership: cargo test --workspace --locked --test api -- --ignored --nocapture --test-threads=1 kube_apiserver

@@ -1,45 +1,45 @@
 #!/usr/bin/env bash
-# Runs a real Kubernetes control plane on three Holdfast members until Ctrl-C. There are no machines to run Pods.
+# Runs a real Kubernetes control plane on three Holdfast members until Ctrl-C. There are no nodes to run Pods.
 #
 # usage: make control-plane [FOLDER=holdfast-kubernetes] [BASE_PORT=2379] [API_PORT=6443]
 set -euo pipefail
 
-folder=$(realpath -m "${FOLDER:-holdfast-kubernetes}")
+dir=$(realpath -m "${FOLDER:-holdfast-kubernetes}")
 base_port=${BASE_PORT:-2379}
 api_port=${API_PORT:-6443}
 holdfast=$(realpath "${BINARY:-$(dirname "$0")/../../target/quick/holdfast}")
-# `holdfast dev --tls` makes these certificates, for itself and for a Kubernetes API.
-pki=$folder/pki
-config=$folder/admin.kubeconfig
+# `holdfast dev --tls` creates these certificates, for itself and for a Kubernetes API.
+pki=$dir/pki
+config=$dir/admin.kubeconfig
 endpoints=https://127.0.0.1:$base_port,https://127.0.0.1:$((base_port + 10)),https://127.0.0.1:$((base_port + 20))
 tls=(--cacert "$pki/ca.crt" --cert "$pki/admin.crt" --key "$pki/admin.key")
 
 names=()
 pids=()
 
-# Starts a program. Ctrl-C does not reach it, so that `stop` can end all in order; but if this script is killed, it ends.
+# Starts a program. Ctrl-C does not reach it, so that `stop` controls the shutdown order. It exits if this script is killed.
 start() {
-  setsid setpriv --pdeathsig TERM "$@" >"$folder/$(basename "$1").log" 2>&1 &
+  setsid setpriv --pdeathsig TERM "$@" >"$dir/$(basename "$1").log" 2>&1 &
   names+=("$(basename "$1")")
   pids+=($!)
 }
 
-# Ends the programs, the store last. kube-apiserver waits up to a minute for its clients; at a second signal it ends at once.
+# Stops the programs, the store last. kube-apiserver drains its clients for up to a minute, unless it gets a second signal.
 stop() {
-  echo "Ending the control plane and its members."
-  for ((place = ${#pids[@]} - 1; place >= 0; place--)); do
-    kill "${pids[place]}" 2>/dev/null || continue
-    [ "${names[place]}" != kube-apiserver ] || { sleep 1; kill "${pids[place]}" 2>/dev/null || true; }
-    wait "${pids[place]}" || true
+  echo "Stopping the control plane and its members."
+  for ((i = ${#pids[@]} - 1; i >= 0; i--)); do
+    kill "${pids[i]}" 2>/dev/null || continue
+    [ "${names[i]}" != kube-apiserver ] || { sleep 1; kill "${pids[i]}" 2>/dev/null || true; }
+    wait "${pids[i]}" || true
   done
 }
 
-# If a program has ended by itself, shows why, and ends the others.
+# If a program has exited, prints the end of its log and stops the others.
 check() {
-  for place in "${!pids[@]}"; do
-    kill -0 "${pids[place]}" 2>/dev/null && continue
-    log=$folder/${names[place]}.log
-    printf '%s has ended. The last lines of %s:\n' "${names[place]}" "$log" >&2
+  for i in "${!pids[@]}"; do
+    kill -0 "${pids[i]}" 2>/dev/null && continue
+    log=$dir/${names[i]}.log
+    printf '%s has exited. The last lines of %s:\n' "${names[i]}" "$log" >&2
     tail -n 5 "$log" >&2
     ! grep -q "in use" "$log" || echo "Other ports: make control-plane BASE_PORT=12379 API_PORT=16443" >&2
     exit 1
@@ -57,12 +57,12 @@ await() {
 for tool in kube-apiserver kube-controller-manager kube-scheduler kubectl; do
   command -v $tool >/dev/null || { echo "no $tool: start this with make control-plane, which builds it" >&2; exit 1; }
 done
-mkdir -p "$folder"
+mkdir -p "$dir"
 trap stop EXIT
 trap 'exit 0' INT TERM HUP
 
 echo "Starting three members, then Kubernetes. This takes about half a minute."
-start "$holdfast" dev --nodes 3 --tls --etcd-only --base-port "$base_port" --data-dir "$folder"
+start "$holdfast" dev --nodes 3 --tls --etcd-only --base-port "$base_port" --data-dir "$dir"
 await "$holdfast" status --endpoints "$endpoints" "${tls[@]}"
 
 cat >"$config" <<END
@@ -74,7 +74,7 @@ clusters: [{name: holdfast, cluster: {server: "https://127.0.0.1:$api_port", cer
 users: [{name: admin, user: {client-certificate: pki/admin.crt, client-key: pki/admin.key}}]
 END
 
-# Only this machine reaches it, so it has no address that it could give to Pods (endpoint-reconciler-type). It signs tokens
+# It only listens on loopback, so it has no address to advertise to Pods (endpoint-reconciler-type). It signs tokens
 # of service accounts with the key of its own certificate.
 start kube-apiserver \
   --etcd-servers "$endpoints" \
@@ -88,7 +88,7 @@ await kubectl --kubeconfig "$config" get --raw /readyz
 # There is only one of each, so they need not elect a leader.
 start kube-controller-manager --kubeconfig "$config" --leader-elect=false --secure-port 0 --root-ca-file "$pki/ca.crt"
 start kube-scheduler --kubeconfig "$config" --leader-elect=false --secure-port 0
-# The controller manager makes it, and Pods need it.
+# The controller manager creates it, and Pods need it.
 await kubectl --kubeconfig "$config" get serviceaccount default
 
 cat <<END
@@ -100,12 +100,12 @@ $(kube-apiserver --version) runs on three Holdfast members. In another terminal:
   kubectl get deployments,pods
   etcdctl --endpoints $endpoints ${tls[*]} get --prefix /registry/pods/ --keys-only
 
-The Pods stay Pending, because there are no machines to run them. Kill a member, see that all goes on, and start it again:
+The Pods stay Pending, because there are no nodes to run them. Kill a member, check that everything keeps working, and restart it:
 
-  kill -9 \$(cat $folder/n1/member/lock)
-  $holdfast dev restart n1 --data-dir $folder
+  kill -9 \$(cat $dir/n1/member/lock)
+  $holdfast dev restart n1 --data-dir $dir
 
-Logs are in $folder. Ctrl-C ends everything. The data stays, and the next start goes on with it.
+Logs are in $dir. Ctrl-C ends everything. The data is kept for the next start.
 END
 wait -n || true
 check

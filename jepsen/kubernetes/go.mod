@@ -183,7 +183,7 @@ require (
 	sigs.k8s.io/yaml v1.6.0 // indirect
 )
 
-// Kubernetes names these by their folders in its own source tree. They are published with the same content.
+// Kubernetes names these by their directories in its own source tree. They are published with the same content.
 replace (
 	k8s.io/api => k8s.io/api v0.37.2
 	k8s.io/apiextensions-apiserver => k8s.io/apiextensions-apiserver v0.37.2

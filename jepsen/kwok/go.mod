@@ -2,7 +2,7 @@ module holdfast.invalid/kwok
 
 go 1.26.0
 
-// Machines that run nothing, for the real control plane.
+// Fake nodes for the real control plane.
 tool sigs.k8s.io/kwok/cmd/kwok
 
 require (

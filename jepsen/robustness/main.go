@@ -3,7 +3,7 @@
 //
 //	robustness TRAFFIC ENDPOINTS VISUALIZATION
 //
-// `jepsen robustness` starts it, injects the faults, and talks to it in lines:
+// `jepsen robustness` starts it, injects the faults, and talks to it with a line-based protocol:
 //
 //	<- started       the traffic is running
 //	-> stop
@@ -11,7 +11,7 @@
 //	-> PATH,PATH,..  what the members have persisted; see persistedRequests
 //	<- a summary
 //
-// It exits with 0 only if every checker ran and passed, and then rejected doctored copies of the same history.
+// It exits with 0 only if every checker ran and passed, and then rejected corrupted copies of the same history.
 package main
 
 import (
@@ -74,7 +74,7 @@ func run(kind traffic.Traffic, endpoints []string, visualization string) error {
 	duration := time.Since(start)
 	fmt.Println("stopped")
 	if !input.Scan() {
-		return errors.New("the members' logs were not named")
+		return errors.New("the members' log paths were not provided")
 	}
 	persisted, err := persistedRequests(logger, strings.Split(input.Text(), ","))
 	if err != nil {
@@ -90,7 +90,7 @@ func run(kind traffic.Traffic, endpoints []string, visualization string) error {
 		}
 		return err
 	}
-	if err := history.requireDoctoredCopiesFail(); err != nil {
+	if err := history.requireCorruptedCopiesFail(); err != nil {
 		return err
 	}
 	requests, watches := traffic.CalculateStats(reports, 0, duration), traffic.CalculateWatchStats(reports, 0, duration)

@@ -42,8 +42,8 @@ func requireSuccess(result validate.RobustnessResult) error {
 	return nil
 }
 
-// requireDoctoredCopiesFail shows that the checkers really look at this history.
-func (h history) requireDoctoredCopiesFail() error {
+// requireCorruptedCopiesFail verifies that the checkers detect anomalies in this history.
+func (h history) requireCorruptedCopiesFail() error {
 	quiet := zap.NewNop()
 	if h.withStaleRead().validate(quiet).Linearization.Status != validate.Failure {
 		return errors.New("control: a history with a stale read was not rejected")
@@ -54,7 +54,7 @@ func (h history) requireDoctoredCopiesFail() error {
 	return nil
 }
 
-// withStaleRead lets an early linearizable read return the revision of the empty store.
+// withStaleRead makes an early linearizable read return the revision of the empty store.
 func (h history) withStaleRead() history {
 	h.reports = slices.Clone(h.reports)
 	for i, client := range h.reports {

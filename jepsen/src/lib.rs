@@ -1,17 +1,18 @@
-//! What Holdfast promises under faults, and the machinery that checks it.
+//! Deterministic simulation tests and Jepsen-style fault tests of Holdfast's guarantees.
 //!
-//! - [`sim`]: a deterministic runtime. Everything that runs on it, runs in one thread, under a
-//!   virtual clock and a seeded scheduler, and does the same again for the same seed.
-//! - [`ledger`]: what clients were told, compared with what the store says happened.
-//! - [`one_node`]: a whole node on that runtime, crashed at any step.
-//! - [`many_nodes`]: a whole cluster on it, with a network that fails, too.
-//! - [`cluster`]: clusters of real processes under faults, also of a single one, and the command `jepsen`.
+//! - [`sim`]: a deterministic single-threaded runtime, with a virtual clock and a seeded scheduler.
+//! - [`checker`]: the linearizability checker of the simulations.
+//! - [`single_node`]: simulates one node that crashes at arbitrary steps.
+//! - [`multi_node`]: simulates a cluster, including network faults.
+//! - [`cluster`]: tests one or more real processes under faults, and implements the `jepsen` command.
 //!
-//! Each run is named by its seed. A failure prints it, and `SEED=<n>` with the same test replays it.
+//! An *incarnation* is one run of a member's process, from its start to its exit or crash.
+//!
+//! Each run is identified by its seed. A failure prints the seed, and `SEED=<n>` replays it.
 
+pub mod checker;
 pub mod cluster;
-pub mod ledger;
-pub mod many_nodes;
-pub mod one_node;
+pub mod multi_node;
 pub mod sim;
 mod sim_node;
+pub mod single_node;

@@ -1,13 +1,13 @@
 //! The messages and services of etcd v3, gRPC health checks, and Holdfast's own log format and peer protocol.
 //!
-//! The `.proto` files under `etcd/` and `health/` are a wire format that belongs to others: packages, names and numbers
-//! must stay as they are, and a test checks that. `holdfast/` is ours: a disk format, and the protocol between members.
-//! This crate depends on no other crate of the workspace.
+//! The `.proto` files under `etcd/` and `health/` define upstream wire formats. Their packages, names and field numbers
+//! must not change, which a test checks. `holdfast/` defines Holdfast's log format and peer protocol. This crate
+//! depends on no other crate in the workspace.
 //!
-//! Every `bytes` field is a [`bytes::Bytes`], so that decoding shares the request's buffer. Copy such a field before
-//! you keep it for long: otherwise it keeps the whole request in memory.
+//! Every `bytes` field is a [`bytes::Bytes`] that shares the buffer it was decoded from. Copy such a field before
+//! storing it long term, or it keeps the whole request in memory.
 
-/// All of the above as an encoded `google.protobuf.FileDescriptorSet`, with upstream's names.
+/// The encoded `google.protobuf.FileDescriptorSet` of all packages, with upstream's field names.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
 
 #[allow(
@@ -16,13 +16,13 @@ pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descrip
     unused_qualifications,
     rust_2018_idioms,
     clippy::all,
-    reason = "generated code is not ours to polish"
+    reason = "generated code"
 )]
 mod generated {
     include!(concat!(env!("OUT_DIR"), "/tree.rs"));
 }
 
-/// etcd's packages, under the names that they have on the wire.
+/// etcd's protobuf packages, under their upstream names.
 pub mod etcd {
     pub use crate::generated::{authpb, etcdserverpb, mvccpb, v3electionpb, v3lockpb};
 }

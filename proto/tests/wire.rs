@@ -1,4 +1,4 @@
-//! The wire format belongs to etcd and gRPC: packages, names, numbers and types are compared with these tables.
+//! Compares the compiled packages, names, field numbers and types with reference tables, to catch wire format changes.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,7 +8,7 @@ use prost::bytes::Bytes;
 use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorSet};
 
-/// Per package: every method with its messages. `stream` marks the side that streams.
+/// The methods of each package, with their request and response types. `stream` marks a streaming direction.
 const SERVICES: &[(&str, &str)] = &[
     (
         "etcdserverpb",
@@ -258,7 +258,7 @@ const TYPES: &[(&str, &str)] = &[
     ),
 ];
 
-/// What the log holds, as nodes in the field have written it. A new field joins the table; what is there never changes.
+/// The log format that deployed nodes have written. Add new fields to this table, and never change existing ones.
 const LOG_FORMAT: (&str, &str) = (
     "holdfast.command.v1",
     "Batch { format=1 uint32, feature_level=2 uint32, leader_time_ms=3 uint64, commands=4 repeated Command }
@@ -297,7 +297,7 @@ const LOG_FORMAT: (&str, &str) = (
      Membership { voters=1 repeated Membership.Voters, members=2 repeated uint64 }",
 );
 
-/// What members of different versions say to each other. A new field joins the table; what is there never changes.
+/// The peer protocol, which spans versions. Add new fields to this table, and never change existing ones.
 const PEER_FORMAT: (&str, &str) = (
     "holdfast.peer.v1",
     "LogId { term=1 uint64, index=2 uint64 }
@@ -381,7 +381,7 @@ fn the_log_and_peer_formats_never_lose_a_field() {
             let new: Vec<_> = fields.difference(known).collect();
             assert!(
                 new.is_empty(),
-                "{name} has {new:?}, which the table lacks: add it, or a later version may lose it"
+                "{name} has {new:?}, which is missing from the table: add it to protect it from later changes"
             );
         }
     }
@@ -464,7 +464,7 @@ fn descriptors() -> FileDescriptorSet {
     FileDescriptorSet::decode(holdfast_proto::DESCRIPTORS).unwrap()
 }
 
-/// A table of `Name { item, item }` as name -> items.
+/// Parses a table of `Name { item, item }` into a map from name to items.
 fn parse(table: &str) -> BTreeMap<String, BTreeSet<String>> {
     let types: Vec<_> = table
         .split('}')
@@ -489,7 +489,7 @@ fn parse(table: &str) -> BTreeMap<String, BTreeSet<String>> {
     parsed
 }
 
-/// The compiled types of a package in the same form.
+/// Returns the compiled types of a package, in the same form as [`parse`].
 fn types_of(compiled: &FileDescriptorSet, package: &str) -> BTreeMap<String, BTreeSet<String>> {
     let mut types = BTreeMap::new();
     for file in compiled
@@ -527,7 +527,7 @@ fn add_message(
         message
             .field
             .iter()
-            .map(|field| field_text(package, message, field))
+            .map(|field| format_field(package, message, field))
             .collect(),
     );
 }
@@ -544,7 +544,7 @@ fn add_enum(
     types.insert(format!("{outer}{}", enumeration.name()), values.collect());
 }
 
-fn field_text(package: &str, message: &DescriptorProto, field: &FieldDescriptorProto) -> String {
+fn format_field(package: &str, message: &DescriptorProto, field: &FieldDescriptorProto) -> String {
     let repeated = if field.label() == Label::Repeated {
         "repeated "
     } else {
@@ -600,7 +600,7 @@ fn methods_of(compiled: &FileDescriptorSet, package: &str) -> BTreeSet<String> {
     methods
 }
 
-/// A fully qualified type name without the leading dot, and without the package if it is this one.
+/// Strips the leading dot from a fully qualified type name, and also the package if it is `package`.
 fn local<'a>(package: &str, name: &'a str) -> &'a str {
     let name = name.strip_prefix('.').unwrap_or(name);
     name.strip_prefix(package)

@@ -13,7 +13,8 @@ use std::time::Duration;
 
 use holdfast_proto::command::LeaseExpiry;
 use holdfast_state::Leases;
-use holdfast_state::lease::{LeaseChange, Term};
+use holdfast_state::lease::LeaseChange;
+use holdfast_state::types::lease_ttl::LeaseTtl;
 use parking_lot::Mutex;
 
 /// Leases that live longer than this have checkpoints, this far apart.
@@ -74,7 +75,7 @@ struct Held {
 }
 
 impl Leading {
-    fn hold(&mut self, id: i64, term: Term, deadline: Duration, now: Duration) {
+    fn hold(&mut self, id: i64, term: LeaseTtl, deadline: Duration, now: Duration) {
         let held = Held {
             ttl: term.ttl,
             generation: term.generation,
@@ -126,7 +127,12 @@ impl Lessor {
             checkpoints: BinaryHeap::new(),
         };
         for (id, term) in all {
-            new.hold(id, term, now + seconds(term.left()) + self.grace, now);
+            new.hold(
+                id,
+                term,
+                now + seconds(term.remaining_ttl()) + self.grace,
+                now,
+            );
         }
         let (before, ending) = std::mem::take(&mut state.left);
         // If the term is the same, ends that were reported before may still be applied.
@@ -157,11 +163,15 @@ impl Lessor {
         };
         for change in changes {
             match *change {
-                LeaseChange::Granted { id, term } => {
-                    leading.hold(id, term, now + seconds(term.ttl), now)
-                }
-                LeaseChange::Ended { id } => drop(leading.held.remove(&id)),
-                LeaseChange::Noted { id, term } => {
+                LeaseChange::Granted {
+                    id,
+                    lease_ttl: term,
+                } => leading.hold(id, term, now + seconds(term.ttl), now),
+                LeaseChange::Revoked { id } => drop(leading.held.remove(&id)),
+                LeaseChange::Checkpointed {
+                    id,
+                    lease_ttl: term,
+                } => {
                     if let Some(held) = leading.held.get_mut(&id) {
                         held.is_noted = term.remaining > 0;
                         if !held.is_noted {
@@ -305,7 +315,9 @@ mod tests {
     use holdfast_proto::command::{Batch, Command};
     use holdfast_proto::etcd::etcdserverpb::LeaseGrantRequest;
     use holdfast_state::engine::memory::MemoryEngine;
-    use holdfast_state::{BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Machine, Options, Payload};
+    use holdfast_state::{
+        BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Options, Payload, StateMachine,
+    };
     use prost::Message as _;
 
     use super::*;
@@ -315,11 +327,14 @@ mod tests {
     }
 
     fn granted(id: i64, ttl: i64) -> LeaseChange {
-        let term = Term {
+        let term = LeaseTtl {
             ttl,
-            ..Term::default()
+            ..LeaseTtl::default()
         };
-        LeaseChange::Granted { id, term }
+        LeaseChange::Granted {
+            id,
+            lease_ttl: term,
+        }
     }
 
     fn leading(leases: &[(i64, i64)]) -> Lessor {
@@ -347,7 +362,7 @@ mod tests {
             payload: Payload::Commands(batch.encode_to_vec().into()),
         };
         let engine = Arc::new(MemoryEngine::new());
-        let mut machine = Machine::open(engine, Options::default()).unwrap();
+        let mut machine = StateMachine::open(engine, Options::default()).unwrap();
         machine.apply(&[entry]).unwrap();
         machine.reader().leases().clone()
     }
@@ -373,7 +388,7 @@ mod tests {
         assert!(over(&lessor, 9).is_empty());
         assert_eq!(over(&lessor, 10), [1]);
         assert_eq!(over(&lessor, 15), [1], "nothing came of it: told again");
-        lessor.changed(&[LeaseChange::Ended { id: 1 }], at(15));
+        lessor.changed(&[LeaseChange::Revoked { id: 1 }], at(15));
         assert_eq!(lessor.renew(1, at(15)), Renewal::Unknown);
         assert_eq!(over(&lessor, 16), [2]);
     }
@@ -430,11 +445,17 @@ mod tests {
         assert_eq!(lessor.renew(1, at(401)), Renewal::Checkpointed);
         assert_eq!(lessor.checkpoints_to_clear(&[1, 2], at(401)), [1]);
         assert!(lessor.checkpoints_to_clear(&[1, 2], at(402)).is_empty());
-        let term = Term {
+        let term = LeaseTtl {
             ttl,
-            ..Term::default()
+            ..LeaseTtl::default()
         };
-        lessor.changed(&[LeaseChange::Noted { id: 1, term }], at(402));
+        lessor.changed(
+            &[LeaseChange::Checkpointed {
+                id: 1,
+                lease_ttl: term,
+            }],
+            at(402),
+        );
         assert_eq!(lessor.renew(1, at(403)), renewed(1_000));
         assert_eq!(lessor.checkpoints(at(700), 9).unwrap().1, [(1, 704)]);
     }
@@ -452,7 +473,7 @@ mod tests {
         let lessor = leading(&[]);
         for id in 0..10_000 {
             lessor.changed(&[granted(id, 1_000)], at(0));
-            lessor.changed(&[LeaseChange::Ended { id }], at(0));
+            lessor.changed(&[LeaseChange::Revoked { id }], at(0));
         }
         let state = lessor.state.lock();
         let leading = state.leading.as_ref().unwrap();

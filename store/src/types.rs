@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_state::{Answer, Refusal};
+use holdfast_state::{CommandResponse, RequestError};
 
 /// Why a call has no answer. Callers that retry must know whether a write may have happened.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     /// Carried through the log and refused there: nothing was changed.
     #[error(transparent)]
-    Refused(#[from] Refusal),
+    Refused(#[from] RequestError),
     /// Too many requests are waiting already; it was not proposed.
     #[error("too many requests are waiting")]
     TooManyRequests,
@@ -65,7 +65,7 @@ pub enum MoveError {
 
 /// The outcome of a proposal.
 pub(crate) struct Proposed {
-    pub(crate) result: Result<Answer, CallError>,
+    pub(crate) result: Result<CommandResponse, CallError>,
     /// Waiting, committing, applying.
     pub(crate) stages: [Duration; 3],
 }

@@ -1,9 +1,8 @@
-//! Connections and workers on the generator's threads, and one conductor that tells them when.
+//! Runs connections and workers on the load generator's threads, directed by a coordinator on the calling thread.
 
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -15,32 +14,32 @@ use tokio::task::JoinSet;
 use crate::stop;
 use crate::wire::{self, Channel, Endpoint};
 
-/// How long workers may take to end an operation after the run; a server that hangs fails the run.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
-/// The same after a run that ends early. Then the operations are given up.
-const SHORT_PATIENCE: Duration = Duration::from_secs(1);
+/// How long to wait for progress, or for in-flight operations after a run. A hung server fails the run.
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long to wait for in-flight operations after a cancelled run, before abandoning them.
+const CANCEL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The measured part of a run.
+/// The measurement window of a run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Schedule {
-    /// From here on operations count.
+    /// When the warm-up ends and measurement starts.
     pub(crate) start: Instant,
-    /// No operation begins after this.
+    /// No operation starts after this.
     pub(crate) stop: Instant,
 }
 
-/// What workers and conductor share: the schedule, and the first failure.
+/// State shared by the coordinator and the workers: the schedule, cancellation and the first error.
 #[derive(Clone)]
-pub(crate) struct Signals {
+pub(crate) struct RunControl {
     schedule: watch::Sender<Option<Schedule>>,
     finished: watch::Sender<bool>,
     is_cancelled: Arc<AtomicBool>,
     failure: Arc<Mutex<Option<Error>>>,
 }
 
-impl Signals {
-    pub(super) fn new() -> Signals {
-        Signals {
+impl RunControl {
+    pub(super) fn new() -> RunControl {
+        RunControl {
             schedule: watch::Sender::new(None),
             finished: watch::Sender::new(false),
             is_cancelled: Arc::new(AtomicBool::new(false)),
@@ -48,24 +47,24 @@ impl Signals {
         }
     }
 
-    /// Conductor: lets the workers begin.
+    /// Publishes the schedule, which starts the workers. Called by the coordinator.
     pub(crate) fn begin(&self, schedule: Schedule) {
         self.schedule.send_replace(Some(schedule));
     }
 
-    /// Conductor: sleeps until `until`, or fails as soon as a worker has failed.
+    /// Sleeps until `until`, but fails as soon as a worker fails. Called by the coordinator.
     pub(crate) fn sleep_until(&self, until: Instant) -> Result<()> {
         loop {
             self.check()?;
-            let left = until.saturating_duration_since(Instant::now());
-            if left.is_zero() {
+            let remaining = until.saturating_duration_since(Instant::now());
+            if remaining.is_zero() {
                 return Ok(());
             }
-            thread::sleep(left.min(Duration::from_millis(20)));
+            thread::sleep(remaining.min(Duration::from_millis(20)));
         }
     }
 
-    /// Conductor: fails if a worker has failed, or if the run has to end early.
+    /// Fails if a worker has failed or a stop was requested. Called by the coordinator.
     pub(crate) fn check(&self) -> Result<()> {
         stop::check()?;
         match self
@@ -79,19 +78,19 @@ impl Signals {
         }
     }
 
-    /// Worker: waits for [`Signals::begin`].
+    /// Waits for [`RunControl::begin`]. Called by workers.
     pub(crate) async fn schedule(&self) -> Result<Schedule> {
         let mut receiver = self.schedule.subscribe();
         let schedule = receiver
             .wait_for(Option::is_some)
             .await
-            .context("the run ended before it began")?;
+            .context("the run ended before it was scheduled")?;
         schedule.context("the run has no schedule")
     }
 
-    /// Worker: waits for the end of the conductor's part.
+    /// Waits until the coordinator has finished. Called by workers.
     pub(crate) async fn finished(&self) {
-        // An error means that the conductor is gone, which is the same.
+        // An error means that the coordinator was dropped, which also counts as finished.
         let _ = self
             .finished
             .subscribe()
@@ -99,40 +98,39 @@ impl Signals {
             .await;
     }
 
-    /// Conductor: lets workers begin no more operations.
+    /// Stops workers from starting new operations.
     pub(super) fn cancel(&self) {
         self.is_cancelled.store(true, Ordering::Relaxed);
     }
 
-    /// Worker: whether the run has ended early.
+    /// Returns whether the run was cancelled.
     pub(crate) fn is_cancelled(&self) -> bool {
         self.is_cancelled.load(Ordering::Relaxed)
     }
 
-    /// Conductor: waits until something is complete, or fails if it makes no progress for [`PATIENCE`]. `state` returns
-    /// the progress, and whether all is done.
+    /// Polls `state`, which returns a progress counter and a completion flag, until the flag is set. Fails if there is
+    /// no progress for [`STALL_TIMEOUT`]. Called by the coordinator.
     pub(crate) fn wait(&self, what: &str, state: impl Fn() -> (u64, bool)) -> Result<()> {
         ensure!(
-            self.settle(&state)?,
-            "{what}: {}, and no progress for {PATIENCE:?}",
+            self.wait_while_progressing(&state)?,
+            "{what}: {}, and no progress for {STALL_TIMEOUT:?}",
             state().0
         );
         Ok(())
     }
 
-    /// Conductor: waits until something is complete, and tells whether it is; not if it makes no progress for
-    /// [`PATIENCE`].
-    pub(crate) fn settle(&self, state: impl Fn() -> (u64, bool)) -> Result<bool> {
-        let (mut last, mut patience) = (0, Instant::now() + PATIENCE);
+    /// Like [`Self::wait`], but returns `false` instead of failing when progress stalls.
+    pub(crate) fn wait_while_progressing(&self, state: impl Fn() -> (u64, bool)) -> Result<bool> {
+        let (mut last, mut deadline) = (0, Instant::now() + STALL_TIMEOUT);
         loop {
             let (progress, is_done) = state();
             if is_done {
                 return Ok(true);
             }
             if progress > last {
-                (last, patience) = (progress, Instant::now() + PATIENCE);
+                (last, deadline) = (progress, Instant::now() + STALL_TIMEOUT);
             }
-            if Instant::now() >= patience {
+            if Instant::now() >= deadline {
                 return Ok(false);
             }
             self.sleep_until(Instant::now() + Duration::from_millis(5))?;
@@ -149,98 +147,102 @@ impl Signals {
 
 /// A connection to open.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Link {
-    /// Where to.
+pub(crate) struct ConnectionSpec {
     pub(crate) endpoint: Endpoint,
-    /// How many workers share it.
+    /// The number of workers that share the connection.
     pub(crate) workers: usize,
-    /// Bytes that each stream on it may be ahead of its reader.
+    /// The HTTP/2 flow-control window of each stream, in bytes.
     pub(crate) stream_window: u32,
 }
 
-impl Link {
-    /// A connection with a window that is large enough for readers that keep up.
-    pub(crate) fn new(endpoint: Endpoint, workers: usize) -> Link {
-        Link {
+impl ConnectionSpec {
+    /// Creates a spec with the default window, which is large enough for readers that keep up.
+    pub(crate) fn new(endpoint: Endpoint, workers: usize) -> ConnectionSpec {
+        ConnectionSpec {
             endpoint,
             workers,
             stream_window: wire::STREAM_WINDOW,
         }
     }
 
-    /// One connection per element of `workers`, that element being the number of workers on it, to each of
-    /// `endpoints` in turn.
-    pub(crate) fn in_turn(
+    /// Creates one connection for each worker count in `workers`, assigned to `endpoints` round-robin.
+    pub(crate) fn round_robin(
         endpoints: &[Endpoint],
         workers: impl IntoIterator<Item = usize>,
-    ) -> Vec<Link> {
-        let links = endpoints.iter().cycle().zip(workers);
-        links
-            .map(|(endpoint, workers)| Link::new(*endpoint, workers))
+    ) -> Vec<ConnectionSpec> {
+        let connection_specs = endpoints.iter().cycle().zip(workers);
+        connection_specs
+            .map(|(endpoint, workers)| ConnectionSpec::new(*endpoint, workers))
             .collect()
     }
 }
 
-/// Where a worker stands.
+/// Identifies a worker.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Place {
-    /// Its thread, from 0.
+pub(crate) struct WorkerId {
+    /// Zero-based index of its thread.
     pub(crate) thread: usize,
-    /// Its number among all workers, from 0.
+    /// Zero-based index among all workers.
     pub(crate) worker: usize,
 }
 
-/// Opens all connections, then runs their workers on `threads` threads, and `conduct` on this one. Ends when all
-/// have ended, with the first error if there was one.
+/// Opens all connections, then runs their workers on `threads` threads and `coordinate` on the calling thread. Returns
+/// when all have finished, with the first error if any.
 pub(crate) fn drive<T, W>(
-    links: &[Link],
+    connection_specs: &[ConnectionSpec],
     threads: usize,
-    worker: impl Fn(Place, Channel, Signals) -> W + Sync,
-    conduct: impl FnOnce(&Signals) -> Result<T>,
+    worker: impl Fn(WorkerId, Channel, RunControl) -> W + Sync,
+    coordinate: impl FnOnce(&RunControl) -> Result<T>,
 ) -> Result<T>
 where
     W: Future<Output = Result<()>> + Send + 'static,
 {
-    let signals = Signals::new();
+    let control = RunControl::new();
     thread::scope(|scope| {
         let (connected, connections) = mpsc::channel::<Result<()>>();
         for thread in 0..threads {
-            let (signals, worker, connected) = (signals.clone(), &worker, connected.clone());
+            let (control, worker, connected) = (control.clone(), &worker, connected.clone());
             scope.spawn(move || {
-                let work = run_thread(links, (thread, threads), worker, &signals, &connected);
-                if let Err(error) = work {
-                    signals.fail(error);
+                let task = run_thread(
+                    connection_specs,
+                    (thread, threads),
+                    worker,
+                    &control,
+                    &connected,
+                );
+                if let Err(error) = task {
+                    control.fail(error);
                 }
             });
         }
         drop(connected);
-        let conducted = connections
+        let result = connections
             .iter()
             .take(threads)
             .collect::<Result<()>>()
-            .and_then(|()| conduct(&signals));
-        if conducted.is_err() {
-            signals.cancel();
+            .and_then(|()| coordinate(&control));
+        if result.is_err() {
+            control.cancel();
         }
-        signals.finished.send_replace(true);
-        // Workers that still wait for a schedule end; to the others, this one says that time is up.
+        control.finished.send_replace(true);
+        // An empty schedule releases the workers that are still waiting for one, and they exit immediately.
         let now = Instant::now();
-        if conducted.is_err() {
-            signals.begin(Schedule {
+        if result.is_err() {
+            control.begin(Schedule {
                 start: now,
                 stop: now,
             });
         }
-        conducted
+        result
     })
-    .and_then(|conducted| signals.check().map(|()| conducted))
+    .and_then(|result| control.check().map(|()| result))
 }
 
 fn run_thread<W>(
-    links: &[Link],
+    connection_specs: &[ConnectionSpec],
     (thread, threads): (usize, usize),
-    worker: &(impl Fn(Place, Channel, Signals) -> W + Sync),
-    signals: &Signals,
+    worker: &(impl Fn(WorkerId, Channel, RunControl) -> W + Sync),
+    control: &RunControl,
     connected: &mpsc::Sender<Result<()>>,
 ) -> Result<()>
 where
@@ -253,48 +255,48 @@ where
     runtime.block_on(async {
         let mut tasks = JoinSet::new();
         let mut first = 0;
-        for (connection, link) in links.iter().enumerate() {
+        for (connection, spec) in connection_specs.iter().enumerate() {
             if connection % threads == thread {
-                let channel = match wire::connect_with(link.endpoint, link.stream_window).await {
+                let channel = match wire::connect_with(spec.endpoint, spec.stream_window).await {
                     Ok(channel) => channel,
                     Err(error) => {
-                        // The conductor reports it; if it has stopped listening, another thread failed first.
+                        // The coordinator reports the error. If it no longer receives, another thread failed first.
                         let _ = connected.send(Err(error));
                         return Ok(());
                     }
                 };
-                for worker_on_connection in 0..link.workers {
-                    let place = Place {
+                for worker_on_connection in 0..spec.workers {
+                    let id = WorkerId {
                         thread,
                         worker: first + worker_on_connection,
                     };
-                    let work = worker(place, channel.clone(), signals.clone());
-                    let endpoint = link.endpoint;
-                    tasks.spawn(async move { work.await.with_context(|| endpoint.url()) });
+                    let task = worker(id, channel.clone(), control.clone());
+                    let endpoint = spec.endpoint;
+                    tasks.spawn(async move { task.await.with_context(|| endpoint.url()) });
                 }
             }
-            first += link.workers;
+            first += spec.workers;
         }
         let _ = connected.send(Ok(()));
         let finished = async {
-            signals.finished().await;
-            let patience = match signals.is_cancelled() {
-                true => SHORT_PATIENCE,
-                false => PATIENCE,
+            control.finished().await;
+            let grace_period = match control.is_cancelled() {
+                true => CANCEL_TIMEOUT,
+                false => STALL_TIMEOUT,
             };
-            tokio::time::sleep(patience).await;
+            tokio::time::sleep(grace_period).await;
         };
         tokio::pin!(finished);
         loop {
             tokio::select! {
-                ended = tasks.join_next() => match ended {
+                joined = tasks.join_next() => match joined {
                     None => return Ok(()),
-                    Some(ended) => ended.context("a worker panicked")??,
+                    Some(joined) => joined.context("a worker panicked")??,
                 },
                 () = &mut finished => {
                     ensure!(
-                        signals.is_cancelled(),
-                        "{} requests have had no answer for {PATIENCE:?}",
+                        control.is_cancelled(),
+                        "{} requests got no response within {STALL_TIMEOUT:?}",
                         tasks.len()
                     );
                     return Ok(());
@@ -308,17 +310,20 @@ where
 mod tests {
     use std::net::SocketAddr;
 
-    use super::Link;
+    use super::ConnectionSpec;
     use crate::wire::Endpoint;
 
     #[test]
-    fn connections_go_to_each_member_in_turn() {
+    fn connections_are_assigned_round_robin() {
         let members = [1, 2, 3].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
         let members = members.map(Endpoint::from);
-        let links = Link::in_turn(&members, [5, 6, 7, 8]);
-        let links = links
+        let connection_specs = ConnectionSpec::round_robin(&members, [5, 6, 7, 8]);
+        let connection_specs = connection_specs
             .iter()
-            .map(|link| (link.endpoint.address.port(), link.workers));
-        assert_eq!(links.collect::<Vec<_>>(), [(1, 5), (2, 6), (3, 7), (1, 8)]);
+            .map(|spec| (spec.endpoint.address.port(), spec.workers));
+        assert_eq!(
+            connection_specs.collect::<Vec<_>>(),
+            [(1, 5), (2, 6), (3, 7), (1, 8)]
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! Clients that keep leases alive. Each client has its own stream, and renews one lease after the other.
+//! The lease keep-alive workload. Each client renews its leases round-robin on its own stream.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,28 +8,28 @@ use bytes::Bytes;
 use holdfast_proto::etcd::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest};
 
 use crate::latency::Histogram;
-use crate::load::drive::{self, Place, Signals};
-use crate::load::pace::Pace;
-use crate::load::{Outcome, Plan, measure, outcome, share};
-use crate::wire::{Answer, Channel, Method, Stream, framed};
+use crate::load::drive::{self, RunControl, WorkerId};
+use crate::load::pacer::Pacer;
+use crate::load::{Outcome, Plan, measure, outcome, partition};
+use crate::wire::{Channel, Method, ResponseSummary, Stream, framed};
 
-/// In a run each lease is renewed much more often. Afterwards, all of them end by themselves.
+/// Much longer than the renewal interval during a run. The leases expire after the run.
 pub(crate) const TTL_SECONDS: i64 = 60;
 
-/// A lease, and the request that keeps it alive.
+/// A lease and its pre-encoded keep-alive request.
 struct Lease {
     id: u64,
     request: Bytes,
 }
 
-/// The paths of both calls.
+/// The RPCs that the workload uses.
 #[derive(Clone)]
 struct Methods {
     grant: Method,
     keep_alive: Method,
 }
 
-/// Grants the plan's leases, and then keeps them alive for its time.
+/// Grants the plan's leases, then keeps them alive for the plan's duration.
 pub(crate) fn run(plan: &Plan) -> Result<Outcome> {
     let (clients, leases) = (
         plan.connections * plan.in_flight,
@@ -39,49 +39,54 @@ pub(crate) fn run(plan: &Plan) -> Result<Outcome> {
         leases >= clients,
         "{clients} clients need a lease each, there are {leases}"
     );
-    let round = plan.rate.map_or(0.0, |rate| plan.keys as f64 / rate);
+    let cycle_seconds = plan.rate.map_or(0.0, |rate| plan.keys as f64 / rate);
     ensure!(
-        round.min(plan.duration.as_secs_f64()) < TTL_SECONDS as f64 / 2.0,
-        "{leases} leases end before each one's turn comes again, after {round} s: take fewer, or a higher rate"
+        cycle_seconds.min(plan.duration.as_secs_f64()) < TTL_SECONDS as f64 / 2.0,
+        "{leases} leases would expire between renewals, which are {cycle_seconds} s apart: lower --keys or raise --rate"
     );
     let methods = Methods {
         grant: Method::new(plan.endpoints[0], "/etcdserverpb.Lease/LeaseGrant")?,
         keep_alive: Method::new(plan.endpoints[0], "/etcdserverpb.Lease/LeaseKeepAlive")?,
     };
     let granted = Arc::new(AtomicU64::new(0));
-    let (latencies, pace) = (Arc::new(Histogram::new()), Arc::new(Pace::new(plan.rate)));
-    let start_worker = |place: Place, mut channel: Channel, signals: Signals| {
+    let (latencies, pacer) = (Arc::new(Histogram::new()), Arc::new(Pacer::new(plan.rate)));
+    let start_worker = |id: WorkerId, mut channel: Channel, control: RunControl| {
         let (methods, granted) = (methods.clone(), granted.clone());
-        let (latencies, pace) = (latencies.clone(), pace.clone());
+        let (latencies, pacer) = (latencies.clone(), pacer.clone());
         async move {
-            let mut own = Vec::new();
-            for _ in share::of(leases, clients, place.worker) {
-                own.push(grant(&mut channel, &methods.grant).await?);
+            let mut assigned = Vec::new();
+            for _ in partition::range(leases, clients, id.worker) {
+                assigned.push(grant(&mut channel, &methods.grant).await?);
                 granted.fetch_add(1, Ordering::Relaxed);
             }
-            let schedule = signals.schedule().await?;
-            let mut own = own.iter().cycle();
+            let schedule = control.schedule().await?;
+            let mut assigned = assigned.iter().cycle();
             let mut open: Option<Stream> = None;
-            while let Some(turn) = pace.turn(&signals, schedule).await {
-                if !turn.is_missed {
-                    let lease = own.next().context("a client without a lease")?;
+            while let Some(slot) = pacer.next_slot(&control, schedule).await {
+                if !slot.is_missed {
+                    let lease = assigned.next().context("a client without a lease")?;
                     keep_alive(&mut channel, &methods.keep_alive, &mut open, lease).await?;
                 }
-                pace.note(turn, schedule, &latencies);
+                pacer.record(slot, schedule, &latencies);
             }
             Ok(())
         }
     };
-    let conduct = |signals: &Signals| {
-        signals.wait("leases granted", || {
+    let coordinate = |control: &RunControl| {
+        control.wait("leases granted", || {
             let granted = granted.load(Ordering::Relaxed);
             (granted, granted == plan.keys)
         })?;
-        measure(plan, signals)
+        measure(plan, control)
     };
-    let samples = drive::drive(&plan.links(), plan.threads, start_worker, conduct)?;
-    let operations = pace.done(&latencies);
-    ensure!(operations > 0, "no answer within {:?}", plan.duration);
+    let samples = drive::drive(
+        &plan.connection_specs(),
+        plan.threads,
+        start_worker,
+        coordinate,
+    )?;
+    let operations = pacer.completed(&latencies);
+    ensure!(operations > 0, "no response within {:?}", plan.duration);
     Ok(outcome(
         plan,
         plan.duration,
@@ -96,9 +101,9 @@ async fn grant(channel: &mut Channel, method: &Method) -> Result<Lease> {
         ttl: TTL_SECONDS,
         id: 0,
     };
-    let answer = channel.call(method, framed(&request)).await?;
-    let id = answer.numbers[2];
-    ensure!(id > 0 && answer.counts[4] == 0, "a lease was not granted");
+    let response = channel.call(method, framed(&request)).await?;
+    let id = response.numbers[2];
+    ensure!(id > 0 && response.counts[4] == 0, "a lease was not granted");
     let request = LeaseKeepAliveRequest {
         id: id.cast_signed(),
     };
@@ -108,7 +113,7 @@ async fn grant(channel: &mut Channel, method: &Method) -> Result<Lease> {
     })
 }
 
-/// Renews a lease, on the client's open stream if it has one.
+/// Renews a lease, opening the client's stream on first use.
 async fn keep_alive(
     channel: &mut Channel,
     method: &Method,
@@ -122,46 +127,46 @@ async fn keep_alive(
         }
         None => open.insert(channel.stream(method, lease.request.clone()).await?),
     };
-    let mut answers = 0;
-    while answers == 0 {
-        let check = |answer: &Answer| {
-            answers += 1;
-            check(lease.id, answer)
+    let mut responses = 0;
+    while responses == 0 {
+        let check = |response: &ResponseSummary| {
+            responses += 1;
+            check(lease.id, response)
         };
         ensure!(
             stream.receive(None, check).await?,
-            "the server ended a stream of keep-alives"
+            "the server closed a keep-alive stream"
         );
     }
-    ensure!(answers == 1, "{answers} answers to one keep-alive");
+    ensure!(responses == 1, "{responses} responses to one keep-alive");
     Ok(())
 }
 
-/// Fails unless the answer says that this lease lives on.
-fn check(id: u64, answer: &Answer) -> Result<()> {
+/// Fails unless the response confirms that lease `id` is alive.
+fn check(id: u64, response: &ResponseSummary) -> Result<()> {
     ensure!(
-        answer.numbers[2] == id,
+        response.numbers[2] == id,
         "lease {} was kept alive, not {id}",
-        answer.numbers[2]
+        response.numbers[2]
     );
-    ensure!(answer.numbers[3] > 0, "lease {id} is gone");
+    ensure!(response.numbers[3] > 0, "lease {id} has expired");
     Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::check;
-    use crate::wire::Answer;
+    use crate::wire::ResponseSummary;
 
     #[test]
-    fn a_keep_alive_answer_needs_the_right_lease_and_time_left() {
-        let verdict = |id, ttl| {
-            let mut answer = Answer::default();
-            (answer.numbers[2], answer.numbers[3]) = (id, ttl);
-            check(7, &answer).map_err(|error| error.to_string())
+    fn a_keep_alive_response_needs_the_right_lease_and_a_positive_ttl() {
+        let result = |id, ttl| {
+            let mut response = ResponseSummary::default();
+            (response.numbers[2], response.numbers[3]) = (id, ttl);
+            check(7, &response).map_err(|error| error.to_string())
         };
-        assert_eq!(verdict(7, 600), Ok(()));
-        assert!(verdict(8, 600).unwrap_err().contains("lease 8"));
-        assert!(verdict(7, 0).unwrap_err().contains("is gone"));
+        assert_eq!(result(7, 600), Ok(()));
+        assert!(result(8, 600).unwrap_err().contains("lease 8"));
+        assert!(result(7, 0).unwrap_err().contains("has expired"));
     }
 }

@@ -1,10 +1,10 @@
-//! One closed-loop run against one server: what to do, how long, and what it cost.
+//! The load generator: workloads, their parameters, and the results of a run.
 
 pub(crate) mod drive;
-pub(crate) mod flow;
 pub(crate) mod keep_alive;
-pub(crate) mod pace;
-mod share;
+pub(crate) mod pacer;
+mod partition;
+pub(crate) mod timed;
 pub(crate) mod unary;
 pub(crate) mod watch;
 
@@ -19,52 +19,22 @@ use rand::rngs::SmallRng;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Builder;
 
-use crate::cli::{self, reject_if};
-use crate::cluster::{self, ConnectionArgs};
-use crate::console;
+use crate::args::{self, reject_if};
 use crate::latency::Latency;
-use crate::load::drive::{Link, Schedule, Signals};
-use crate::load::watch::Watched;
+use crate::load::drive::{ConnectionSpec, RunControl, Schedule};
+use crate::load::watch::WatchPattern;
 use crate::process::Usage;
 use crate::wire::{self, Endpoint, Method, Request};
-
-/// Options of `load`.
-#[derive(clap::Args)]
-pub(crate) struct Args {
-    /// The workload to run
-    #[arg(long)]
-    workload: Work,
-    /// Unmeasured time before the run (default: 1)
-    #[arg(long, value_name = "SECONDS", value_parser = cli::seconds)]
-    warm_up: Option<Duration>,
-    /// Load generator threads (default: half of the cores, at most 4)
-    #[arg(long, value_name = "N", value_parser = cli::at_least::<usize>(1))]
-    threads: Option<usize>,
-    /// Watch streams, in watch workloads
-    #[arg(long, value_name = "N", value_parser = cli::at_least::<usize>(1))]
-    streams: Option<usize>,
-    /// Watchers on all streams together, in watch workloads
-    #[arg(long, value_name = "N", value_parser = cli::at_least::<usize>(1))]
-    watchers: Option<usize>,
-    /// Use ConfigMaps through the Kubernetes API of an empty node, whose HTTP URL is in --endpoints. Supports create,
-    /// update, get, list-10000, watch-streams and fill
-    #[arg(long)]
-    api: bool,
-    #[command(flatten)]
-    plan: PlanArgs,
-    #[command(flatten)]
-    connection: ConnectionArgs,
-}
 
 /// Overrides the defaults of a workload.
 #[derive(clap::Args)]
 pub(crate) struct PlanArgs {
     /// Operations per second, or puts per second in watch workloads; 0 for no limit
-    #[arg(long, value_name = "N", value_parser = cli::non_negative)]
+    #[arg(long, value_name = "N", value_parser = args::non_negative)]
     rate: Option<f64>,
     /// Duration of the run (default: 10)
-    #[arg(long, value_parser = cli::seconds)]
-    seconds: Option<Duration>,
+    #[arg(long, value_parser = args::seconds)]
+    pub(crate) seconds: Option<Duration>,
     /// Number of distinct keys or leases
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1 << 32))]
     keys: Option<u64>,
@@ -72,106 +42,106 @@ pub(crate) struct PlanArgs {
     #[arg(long, value_name = "BYTES")]
     value_size: Option<usize>,
     /// Number of connections
-    #[arg(long, value_name = "N", value_parser = cli::at_least::<usize>(1))]
+    #[arg(long, value_name = "N", value_parser = args::at_least::<usize>(1))]
     connections: Option<usize>,
     /// Concurrent requests per connection, or the number of writers in watch workloads
-    #[arg(long, value_name = "N", value_parser = cli::at_least::<usize>(1))]
+    #[arg(long, value_name = "N", value_parser = args::at_least::<usize>(1))]
     in_flight: Option<usize>,
 }
 
-/// What every worker of a run does, over and over.
+/// The operation that each worker repeats during a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Work {
+pub(crate) enum Workload {
     /// Puts to random keys.
     Put,
-    /// The same by one client, one at a time.
+    /// Puts from a single client, one at a time.
     PutLone,
-    /// New keys, one after the other.
+    /// Creates new keys in sequence.
     Create,
-    /// Kubernetes' update transaction on keys that the worker alone writes.
+    /// Kubernetes' update transaction. Each worker owns a disjoint set of keys.
     Update,
     /// Linearizable gets of random keys.
     Get,
-    /// The same without a read barrier.
+    /// Serializable gets of random keys.
     GetSerializable,
-    /// Kubernetes' paged list, 500 keys a page; an operation is a page.
+    /// Kubernetes' paginated list, with 500 keys per page. One operation is one page.
     ListPages,
-    /// All keys in one answer.
+    /// Lists all keys in one response.
     ListAll,
-    /// Watchers of one prefix while writers put as fast as they can; an operation is an event delivered to a
-    /// watcher. With few writers every event is a response of its own; with 64 all servers get to batch.
+    /// Watchers on one prefix, with writers at full speed. One operation is one event delivered to one watcher. With
+    /// few writers each event gets its own response; 64 writers allow every server to batch.
     Watch,
-    /// The same at a fixed rate: how late the events come.
+    /// Like `Watch`, but with puts at a fixed rate, to measure event latency.
     WatchPaced,
-    /// One watcher on each stream.
+    /// Like `Watch`, with one watcher per stream.
     WatchStreams,
-    /// One watcher and one stream on each connection.
+    /// Like `Watch`, with one watcher and one stream per connection.
     WatchConnections,
-    /// Every watcher has a key of its own; an operation is a put.
+    /// Each watcher watches its own key. One operation is one put.
     WatchKeys,
-    /// Idle watchers and idle streams: how much memory and CPU they take.
+    /// Memory and CPU usage of idle watchers and streams.
     WatchIdle,
-    /// Progress requests on streams beside puts at a fixed rate.
+    /// Progress requests, concurrent with puts at a fixed rate.
     WatchProgress,
-    /// Watchers that stop reading for a while, beside others that do not.
+    /// Some watchers pause reading while others continue.
     WatchLag,
-    /// Leases kept alive; an operation is one renewal of one lease.
+    /// Lease keep-alives. One operation is one renewal.
     KeepAlive,
     /// Puts every key once, in order.
     Fill,
 }
 
-/// Keys of a page, as Kubernetes asks for them.
-const PAGE: u64 = 500;
+/// Kubernetes' default page size.
+const PAGE_SIZE: u64 = 500;
 
-impl Work {
-    /// All works, in the order of reports.
-    pub(crate) const ALL: [Work; 18] = [
-        Work::Put,
-        Work::PutLone,
-        Work::Create,
-        Work::Update,
-        Work::Get,
-        Work::GetSerializable,
-        Work::ListPages,
-        Work::ListAll,
-        Work::Watch,
-        Work::WatchPaced,
-        Work::WatchStreams,
-        Work::WatchConnections,
-        Work::WatchKeys,
-        Work::WatchIdle,
-        Work::WatchProgress,
-        Work::WatchLag,
-        Work::KeepAlive,
-        Work::Fill,
+impl Workload {
+    /// All workloads, in report order.
+    pub(crate) const ALL: [Workload; 18] = [
+        Workload::Put,
+        Workload::PutLone,
+        Workload::Create,
+        Workload::Update,
+        Workload::Get,
+        Workload::GetSerializable,
+        Workload::ListPages,
+        Workload::ListAll,
+        Workload::Watch,
+        Workload::WatchPaced,
+        Workload::WatchStreams,
+        Workload::WatchConnections,
+        Workload::WatchKeys,
+        Workload::WatchIdle,
+        Workload::WatchProgress,
+        Workload::WatchLag,
+        Workload::KeepAlive,
+        Workload::Fill,
     ];
 
     /// The name on the command line and in results.
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Work::Put => "put",
-            Work::PutLone => "put-lone",
-            Work::Create => "create",
-            Work::Update => "update",
-            Work::Get => "get",
-            Work::GetSerializable => "get-serializable",
-            Work::ListPages => "list-500",
-            Work::ListAll => "list-10000",
-            Work::Watch => "watch",
-            Work::WatchPaced => "watch-paced",
-            Work::WatchStreams => "watch-streams",
-            Work::WatchConnections => "watch-connections",
-            Work::WatchKeys => "watch-keys",
-            Work::WatchIdle => "watch-idle",
-            Work::WatchProgress => "watch-progress",
-            Work::WatchLag => "watch-lag",
-            Work::KeepAlive => "keep-alive",
-            Work::Fill => "fill",
+            Workload::Put => "put",
+            Workload::PutLone => "put-lone",
+            Workload::Create => "create",
+            Workload::Update => "update",
+            Workload::Get => "get",
+            Workload::GetSerializable => "get-serializable",
+            Workload::ListPages => "list-500",
+            Workload::ListAll => "list-10000",
+            Workload::Watch => "watch",
+            Workload::WatchPaced => "watch-paced",
+            Workload::WatchStreams => "watch-streams",
+            Workload::WatchConnections => "watch-connections",
+            Workload::WatchKeys => "watch-keys",
+            Workload::WatchIdle => "watch-idle",
+            Workload::WatchProgress => "watch-progress",
+            Workload::WatchLag => "watch-lag",
+            Workload::KeepAlive => "keep-alive",
+            Workload::Fill => "fill",
         }
     }
 
-    /// Keys of different works do not mix, so that several can run on one server.
+    /// Returns the workload's key prefix. Prefixes are disjoint, so that several workloads can run on one server.
     pub(crate) fn prefix(self) -> String {
         format!("/bench/{}/", self.name())
     }
@@ -180,35 +150,39 @@ impl Work {
     fn reads_keys(self) -> bool {
         matches!(
             self,
-            Work::Update | Work::Get | Work::GetSerializable | Work::ListPages | Work::ListAll
+            Workload::Update
+                | Workload::Get
+                | Workload::GetSerializable
+                | Workload::ListPages
+                | Workload::ListAll
         )
     }
 
-    /// Whether the resource API can do it, too.
-    fn is_for_objects(self) -> bool {
+    /// Whether the workload can also run against the Kubernetes API.
+    fn supports_kubernetes_api(self) -> bool {
         matches!(
             self,
-            Work::Create
-                | Work::Update
-                | Work::Get
-                | Work::ListAll
-                | Work::WatchStreams
-                | Work::Fill
+            Workload::Create
+                | Workload::Update
+                | Workload::Get
+                | Workload::ListAll
+                | Workload::WatchStreams
+                | Workload::Fill
         )
     }
 
-    /// Whether latencies are of operations: the writers of most watch works do not wait for deliveries.
+    /// Whether the recorded latency is per operation. Most watch workloads only record the latency of puts.
     pub(crate) fn has_latency(self) -> bool {
         !matches!(
             self,
-            Work::Watch | Work::WatchStreams | Work::WatchConnections
+            Workload::Watch | Workload::WatchStreams | Workload::WatchConnections
         )
     }
 }
 
-impl ValueEnum for Work {
-    fn value_variants<'a>() -> &'a [Work] {
-        &Work::ALL
+impl ValueEnum for Workload {
+    fn value_variants<'a>() -> &'a [Workload] {
+        &Workload::ALL
     }
 
     fn to_possible_value(&self) -> Option<PossibleValue> {
@@ -216,98 +190,95 @@ impl ValueEnum for Work {
     }
 }
 
-/// All figures of a run.
+/// The parameters of a run.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
-    /// What to do.
-    pub(crate) work: Work,
-    /// The server, or all members of a cluster; connections go to each in turn.
+    pub(crate) workload: Workload,
+    /// One server or all members of a cluster. Connections are assigned round-robin.
     pub(crate) endpoints: Vec<Endpoint>,
-    /// The processes to measure, as one.
+    /// The server processes, whose resource usage is summed.
     pub(crate) pids: Vec<u32>,
-    /// Connections that share the work.
     pub(crate) connections: usize,
-    /// Requests in flight on each; with watchers, the number of writers, which have connections of their own.
+    /// Concurrent requests per connection. In watch workloads, the number of writers, which use separate connections.
     pub(crate) in_flight: usize,
-    /// What all keys begin with.
+    /// The prefix of all keys.
     pub(crate) prefix: String,
-    /// Different keys, or leases.
+    /// The number of distinct keys or leases.
     pub(crate) keys: u64,
-    /// Bytes of a value.
+    /// In bytes.
     pub(crate) value_size: usize,
-    /// Whether clients use the resource API, where a key is a ConfigMap.
+    /// Whether to use the Kubernetes API, with one ConfigMap per key.
     pub(crate) is_api: bool,
-    /// Unmeasured time before.
+    /// Unmeasured time before the measurement.
     pub(crate) warm_up: Duration,
     /// Measured time.
     pub(crate) duration: Duration,
-    /// Threads of the generator.
+    /// Load generator threads.
     pub(crate) threads: usize,
     /// Watch streams, spread over the connections.
     pub(crate) streams: usize,
     /// Watchers, spread over the streams.
     pub(crate) watchers: usize,
-    /// Who watches what.
-    pub(crate) watched: Watched,
-    /// What is done beside watchers, unless it is only puts to any key.
-    pub(crate) mix: Vec<Portion>,
-    /// Operations a second, or puts beside watchers; `None` for as many as possible.
+    pub(crate) watch_pattern: WatchPattern,
+    /// The operations that run alongside the watchers. If empty, puts to random keys.
+    pub(crate) mix: Vec<MixEntry>,
+    /// Operations per second (in watch workloads, of the writers), or `None` for no limit.
     pub(crate) rate: Option<f64>,
 }
 
-/// One kind of operations beside watchers.
+/// One component of a mixed workload.
 #[derive(Clone, Debug)]
-pub(crate) struct Portion {
-    /// The numbers of its keys.
+pub(crate) struct MixEntry {
+    /// The range of key numbers.
     pub(crate) keys: Range<u64>,
-    /// Bytes of the values that it puts, as Kubernetes does; without one, it reads pages as Kubernetes does.
+    /// The value size for Kubernetes-style updates, or `None` for Kubernetes-style paginated lists.
     pub(crate) value_size: Option<usize>,
-    /// Operations a second. What counts is the share of all.
+    /// Operations per second. Only the ratio to the other entries matters.
     pub(crate) rate: f64,
 }
 
 impl Plan {
-    /// The default plan of a work.
-    pub(crate) fn new(work: Work, endpoints: Vec<Endpoint>) -> Plan {
-        let (connections, in_flight, keys, value_size) = match work {
-            Work::Put | Work::Create => (16, 8, 100_000, 256),
-            Work::PutLone => (1, 1, 10_000, 256),
-            Work::Update => (16, 8, 10_240, 1024),
-            Work::Get => (16, 8, 10_000, 256),
-            Work::GetSerializable => (64, 16, 10_000, 256),
-            Work::ListPages => (8, 1, 10_000, 1024),
-            Work::ListAll => (4, 1, 10_000, 1024),
-            Work::Watch | Work::WatchStreams => (10, 64, 1_000, 256),
-            Work::WatchPaced | Work::WatchLag => (10, 8, 1_000, 256),
-            Work::WatchConnections => (100, 64, 1_000, 256),
-            Work::WatchKeys => (10, 128, 10_000, 256),
-            Work::WatchIdle => (10, 1, 1, 1),
-            Work::WatchProgress => (2, 16, 1_000, 256),
-            Work::KeepAlive => (16, 8, 10_000, 0),
-            Work::Fill => (16, 8, 500_000, 256),
+    /// Returns the default plan for a workload.
+    pub(crate) fn new(workload: Workload, endpoints: Vec<Endpoint>) -> Plan {
+        let (connections, in_flight, keys, value_size) = match workload {
+            Workload::Put | Workload::Create => (16, 8, 100_000, 256),
+            Workload::PutLone => (1, 1, 10_000, 256),
+            Workload::Update => (16, 8, 10_240, 1024),
+            Workload::Get => (16, 8, 10_000, 256),
+            Workload::GetSerializable => (64, 16, 10_000, 256),
+            Workload::ListPages => (8, 1, 10_000, 1024),
+            Workload::ListAll => (4, 1, 10_000, 1024),
+            Workload::Watch | Workload::WatchStreams => (10, 64, 1_000, 256),
+            Workload::WatchPaced | Workload::WatchLag => (10, 8, 1_000, 256),
+            Workload::WatchConnections => (100, 64, 1_000, 256),
+            Workload::WatchKeys => (10, 128, 10_000, 256),
+            Workload::WatchIdle => (10, 1, 1, 1),
+            Workload::WatchProgress => (2, 16, 1_000, 256),
+            Workload::KeepAlive => (16, 8, 10_000, 0),
+            Workload::Fill => (16, 8, 500_000, 256),
         };
-        let (streams, watchers) = match work {
-            Work::WatchStreams => (1_000, 1_000),
-            Work::WatchConnections => (100, 100),
-            Work::WatchKeys => (100, 10_000),
-            Work::WatchIdle => (100, 100_000),
-            Work::WatchProgress => (10, 10),
+        let (streams, watchers) = match workload {
+            Workload::WatchStreams => (1_000, 1_000),
+            Workload::WatchConnections => (100, 100),
+            Workload::WatchKeys => (100, 10_000),
+            Workload::WatchIdle => (100, 100_000),
+            Workload::WatchProgress => (10, 10),
             _ => (100, 1_000),
         };
-        let rate = match work {
-            Work::WatchPaced => Some(100.0),
-            Work::WatchProgress => Some(1_000.0),
-            Work::WatchLag => Some(200.0),
+        let rate = match workload {
+            Workload::WatchPaced => Some(100.0),
+            Workload::WatchProgress => Some(1_000.0),
+            Workload::WatchLag => Some(200.0),
             _ => None,
         };
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Plan {
-            work,
+            workload,
             endpoints,
             pids: Vec::new(),
             connections,
             in_flight,
-            prefix: work.prefix(),
+            prefix: workload.prefix(),
             keys,
             value_size,
             is_api: false,
@@ -316,9 +287,9 @@ impl Plan {
             threads: (cores / 2).clamp(1, 4),
             streams,
             watchers,
-            watched: match work {
-                Work::WatchKeys | Work::WatchIdle => Watched::OwnKey,
-                _ => Watched::All,
+            watch_pattern: match workload {
+                Workload::WatchKeys | Workload::WatchIdle => WatchPattern::OwnKey,
+                _ => WatchPattern::All,
             },
             mix: Vec::new(),
             rate,
@@ -328,7 +299,7 @@ impl Plan {
     /// Applies the overrides from the command line.
     pub(crate) fn adjust(&mut self, args: &PlanArgs) -> Result<()> {
         reject_if(
-            self.work == Work::KeepAlive && args.value_size.is_some(),
+            self.workload == Workload::KeepAlive && args.value_size.is_some(),
             "--value-size does not apply to leases",
         )?;
         set(&mut self.connections, args.connections);
@@ -341,7 +312,7 @@ impl Plan {
         }
         let clients = self.connections * self.in_flight;
         reject_if(
-            self.work == Work::Update && self.keys < clients as u64,
+            self.workload == Workload::Update && self.keys < clients as u64,
             format!(
                 "--keys must be at least {clients}, one for each of --connections times --in-flight"
             ),
@@ -353,53 +324,49 @@ impl Plan {
         )
     }
 
-    /// Shortens the run to a second, with fewer keys and watchers: enough to see that it works.
+    /// Shortens the run to a one-second smoke test with fewer keys and watchers.
     pub(crate) fn shorten(&mut self) {
         self.keys = self.keys.min(10_000);
         self.warm_up = Duration::from_millis(200);
         self.duration = Duration::from_secs(1);
         self.streams = self.streams.div_ceil(10);
         self.watchers = self.watchers.div_ceil(10);
-        if self.work == Work::WatchKeys {
+        if self.workload == Workload::WatchKeys {
             self.keys = self.watchers as u64;
         }
     }
 
-    /// The connections of works that share them evenly.
-    fn links(&self) -> Vec<Link> {
+    /// Returns the connections for workloads that spread their workers evenly.
+    fn connection_specs(&self) -> Vec<ConnectionSpec> {
         let workers = std::iter::repeat_n(self.in_flight, self.connections);
-        Link::in_turn(&self.endpoints, workers)
+        ConnectionSpec::round_robin(&self.endpoints, workers)
     }
 }
 
 /// The result of a run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Outcome {
-    /// Name of the work.
-    pub(crate) work: String,
-    /// As planned.
+    #[serde(rename = "work")]
+    pub(crate) workload: String,
     pub(crate) connections: usize,
-    /// As planned.
     pub(crate) in_flight: usize,
-    /// As planned.
     pub(crate) keys: u64,
-    /// As planned.
     pub(crate) value_size: usize,
-    /// Length of the measured part.
+    /// Duration of the measurement window.
     pub(crate) seconds: f64,
-    /// Operations that ended in the measured part. None failed, because a failure ends the run.
+    /// Operations completed in the measurement window. All succeeded, because any failure aborts the run.
     pub(crate) operations: u64,
     /// Operations per second.
     pub(crate) per_second: f64,
-    /// Latency of operations; in watch works without a rate, of the writers' puts, which do not wait for deliveries.
+    /// Operation latency. In watch workloads without a rate, the latency of the puts, excluding event delivery.
     pub(crate) latency: Latency,
-    /// Server CPU per operation, if its process was given.
+    /// Server CPU time per operation, if the server's process IDs are known.
     pub(crate) server_cpu_us: Option<f64>,
-    /// The server's memory at the end, or that of all members.
+    /// Resource usage at the end of the run, summed over all members.
     pub(crate) server: Option<Usage>,
-    /// The generator's own CPU per operation.
+    /// Load generator CPU time per operation.
     pub(crate) generator_cpu_us: f64,
-    /// Only with watchers.
+    /// Only for watch workloads.
     pub(crate) watch: Option<Fanout>,
     /// Only for `watch-idle`.
     pub(crate) idle: Option<Idle>,
@@ -407,7 +374,7 @@ pub(crate) struct Outcome {
     pub(crate) lag: Option<Lag>,
 }
 
-/// How events reached the watchers.
+/// Event delivery statistics.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Fanout {
     /// Watch streams.
@@ -418,73 +385,53 @@ pub(crate) struct Fanout {
     pub(crate) puts: u64,
     /// Mean number of events in a response.
     pub(crate) events_per_response: f64,
-    /// Latency of the puts, which do not wait for deliveries.
+    /// Latency of the puts, excluding event delivery.
     pub(crate) put_latency: Latency,
-    /// Latency of reads between the puts, if there are any.
+    /// Latency of the reads in a mixed workload.
     pub(crate) read_latency: Latency,
 }
 
-/// What idle watchers and idle streams take.
+/// Resource usage of idle watchers and streams.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Idle {
-    /// Watchers on few streams.
+    /// Watchers that share a few streams.
     pub(crate) watchers: usize,
-    /// Resident memory that they added, for each.
+    /// Resident memory added per watcher.
     pub(crate) bytes_per_watcher: f64,
     /// Streams with one watcher each.
     pub(crate) streams: usize,
-    /// Resident memory that they added, for each.
+    /// Resident memory added per stream.
     pub(crate) bytes_per_stream: f64,
-    /// CPU of the server with connections alone, of one core.
+    /// Server CPU with only the connections open, in percent of one core.
     pub(crate) cpu_percent_connected: f64,
-    /// The same with the watchers.
+    /// Server CPU after the watchers were added.
     pub(crate) cpu_percent_with_watchers: f64,
-    /// The same with the streams, too.
+    /// Server CPU after the streams were added as well.
     pub(crate) cpu_percent_with_streams: f64,
 }
 
-/// The cost of watchers that did not read for a while.
+/// The effect of watchers that pause reading.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Lag {
-    /// Growth of the server's resident memory while they did not read.
+    /// Growth of the server's resident memory during the pause.
     pub(crate) rss_growth_kib: i64,
-    /// From when they read again until they had all that they had missed.
+    /// Time from resuming until all missed events were received.
     pub(crate) caught_up_seconds: f64,
-    /// Latency of deliveries to the other watchers before.
+    /// Event latency of the other watchers before the pause.
     pub(crate) others_before: Latency,
-    /// The same while the watchers did not read.
-    pub(crate) others_meanwhile: Latency,
+    /// Event latency of the other watchers during the pause.
+    #[serde(rename = "others_meanwhile")]
+    pub(crate) others_during: Latency,
 }
 
-pub(crate) fn main(args: &Args) -> Result<()> {
-    let work = args.workload;
-    reject_if(
-        !work.name().starts_with("watch") && args.streams.or(args.watchers).is_some(),
-        "--streams and --watchers only apply to watch workloads",
-    )?;
-    reject_if(
-        work == Work::Fill && args.warm_up.or(args.plan.seconds).is_some(),
-        "--warm-up and --seconds do not apply to fill, which writes every key once",
-    )?;
-    let mut plan = Plan::new(work, cluster::endpoints(&args.connection)?);
-    set(&mut plan.pids, args.connection.pid.clone());
-    set(&mut plan.warm_up, args.warm_up);
-    set(&mut plan.threads, args.threads);
-    set(&mut plan.streams, args.streams);
-    set(&mut plan.watchers, args.watchers);
-    plan.is_api = args.api;
-    plan.adjust(&args.plan)?;
-    let outcome = run(&plan)?;
-    console::print(serde_json::to_string_pretty(&outcome)?)
-}
-
-fn set<T>(place: &mut T, given: Option<T>) {
-    if let Some(given) = given {
-        *place = given;
+/// Overwrites `target` if `value` is set.
+pub(crate) fn set<T>(target: &mut T, value: Option<T>) {
+    if let Some(value) = value {
+        *target = value;
     }
 }
 
-/// Carries a plan out. An error of any single operation fails the run.
+/// Executes a plan. Any failed operation fails the run.
 pub(crate) fn run(plan: &Plan) -> Result<Outcome> {
     let counts = [
         plan.connections,
@@ -503,34 +450,34 @@ pub(crate) fn run(plan: &Plan) -> Result<Outcome> {
         "a run needs between 1 and 2^32 keys"
     );
     ensure!(
-        !plan.is_api || plan.work.is_for_objects(),
-        "`{}` does not work with the resource API",
-        plan.work.name()
+        !plan.is_api || plan.workload.supports_kubernetes_api(),
+        "`{}` does not support the Kubernetes API",
+        plan.workload.name()
     );
     let mut revisions = Vec::new();
-    // Watchers of the resource API expect changes of objects that exist, and no new objects.
-    if plan.work.reads_keys() || (plan.is_api && plan.work == Work::WatchStreams) {
+    // Kubernetes API watchers expect only MODIFIED events, so the objects must exist beforehand.
+    if plan.workload.reads_keys() || (plan.is_api && plan.workload == Workload::WatchStreams) {
         revisions = unary::fill(plan)?.1;
     }
     if !plan.is_api {
         catch_up(plan)?;
     }
-    match plan.work {
-        Work::Fill => Ok(unary::fill(plan)?.0),
-        Work::Watch
-        | Work::WatchPaced
-        | Work::WatchStreams
-        | Work::WatchConnections
-        | Work::WatchKeys => watch::run(plan, &revisions),
-        Work::WatchIdle => watch::idle::run(plan),
-        Work::WatchProgress => watch::progress::run(plan),
-        Work::WatchLag => watch::lag::run(plan),
-        Work::KeepAlive => keep_alive::run(plan),
+    match plan.workload {
+        Workload::Fill => Ok(unary::fill(plan)?.0),
+        Workload::Watch
+        | Workload::WatchPaced
+        | Workload::WatchStreams
+        | Workload::WatchConnections
+        | Workload::WatchKeys => watch::run(plan, &revisions),
+        Workload::WatchIdle => watch::idle::run(plan),
+        Workload::WatchProgress => watch::progress::run(plan),
+        Workload::WatchLag => watch::lag::run(plan),
+        Workload::KeepAlive => keep_alive::run(plan),
         _ => unary::run(plan, &revisions),
     }
 }
 
-/// Server and generator at one moment.
+/// A snapshot of the resource usage of the server and the load generator.
 pub(crate) struct Sample {
     server: Option<Usage>,
     generator: Usage,
@@ -539,24 +486,24 @@ pub(crate) struct Sample {
 impl Sample {
     pub(crate) fn take(plan: &Plan) -> Result<Sample> {
         Ok(Sample {
-            server: Usage::of_all(&plan.pids)?,
-            generator: Usage::of_self()?,
+            server: Usage::for_pids(&plan.pids)?,
+            generator: Usage::for_self()?,
         })
     }
 }
 
-/// Conductor: lets the workers begin, and takes a sample at the start and at the end of the measured part.
-fn measure(plan: &Plan, signals: &Signals) -> Result<(Sample, Sample)> {
+/// Starts the workers, and samples resource usage at both ends of the measurement window. Called by the coordinator.
+fn measure(plan: &Plan, control: &RunControl) -> Result<(Sample, Sample)> {
     let start = Instant::now() + plan.warm_up;
     let stop = start + plan.duration;
-    signals.begin(Schedule { start, stop });
-    signals.sleep_until(start)?;
+    control.begin(Schedule { start, stop });
+    control.sleep_until(start)?;
     let before = Sample::take(plan)?;
-    signals.sleep_until(stop)?;
+    control.sleep_until(stop)?;
     Ok((before, Sample::take(plan)?))
 }
 
-/// Puts together what happened between two samples.
+/// Computes the outcome of a run from its start and end samples.
 pub(crate) fn outcome(
     plan: &Plan,
     span: Duration,
@@ -574,7 +521,7 @@ pub(crate) fn outcome(
         .zip(after.server.as_ref())
         .map(|(from, to)| per_operation(from, to));
     Outcome {
-        work: plan.work.name().to_owned(),
+        workload: plan.workload.name().to_owned(),
         connections: plan.connections,
         in_flight: plan.in_flight,
         keys: plan.keys,
@@ -592,8 +539,8 @@ pub(crate) fn outcome(
     }
 }
 
-/// Returns when every member has applied what was acknowledged before: then any can answer a read without a barrier, and a
-/// new watcher gets no event of that.
+/// Waits until every member has applied all acknowledged writes, so that serializable reads see them and new watchers
+/// receive no events for them.
 fn catch_up(plan: &Plan) -> Result<()> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
     for endpoint in &plan.endpoints {
@@ -602,9 +549,9 @@ fn catch_up(plan: &Plan) -> Result<()> {
     Ok(())
 }
 
-/// Gets the first key of a fill, linearizably; answers with the number of keys found, 0 or 1.
+/// Reads the first key of the `fill` workload linearizably, and returns the number of keys found, 0 or 1.
 pub(crate) async fn probe(endpoint: Endpoint) -> Result<u32> {
-    get_first(endpoint, &Work::Fill.prefix()).await
+    get_first(endpoint, &Workload::Fill.prefix()).await
 }
 
 async fn get_first(endpoint: Endpoint, prefix: &str) -> Result<u32> {

@@ -1,4 +1,4 @@
-//! Clients that make one call after another, over etcd's protocol or over the resource API.
+//! Workloads of unary requests, over etcd's gRPC API or the Kubernetes API.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -11,54 +11,59 @@ use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
 
 use crate::latency::Histogram;
-use crate::load::drive::{self, Place, Schedule, Signals};
-use crate::load::pace::Pace;
-use crate::load::{Outcome, PAGE, Plan, Sample, Work, measure, outcome};
-use crate::wire::{Answer, Channel, KEY_DIGITS, Method, Objects, Request};
+use crate::load::drive::{self, RunControl, Schedule, WorkerId};
+use crate::load::pacer::Pacer;
+use crate::load::{Outcome, PAGE_SIZE, Plan, Sample, Workload, measure, outcome};
+use crate::wire::{Channel, ConfigMapRequests, KEY_DIGITS, Method, Request, ResponseSummary};
 
 /// A day: longer than any run.
-const NO_END: Duration = Duration::from_secs(24 * 60 * 60);
-/// Keys are written at least this fast before a run, however slow it is itself: a second for the usual 1,000 keys.
-const FILL_RATE: f64 = 1_000.0;
-/// Above the seeds of all other workers, so that an update never writes what the fill wrote: without a change, the
-/// resource API makes no revision.
+const NO_DEADLINE: Duration = Duration::from_secs(24 * 60 * 60);
+/// Minimum rate for preloading keys, even if the run itself is slower. The default 1,000 keys take one second.
+const MIN_FILL_RATE: f64 = 1_000.0;
+/// Distinct from the seeds of all other workers, so that an update never repeats a preloaded value. The Kubernetes API
+/// creates no revision for a no-op update.
 const FILL_SEED: u64 = 1 << 32;
 
 pub(crate) const PUT: &str = "/etcdserverpb.KV/Put";
 pub(crate) const RANGE: &str = "/etcdserverpb.KV/Range";
 pub(crate) const TXN: &str = "/etcdserverpb.KV/Txn";
 
-/// Runs the plan's work for its time. `revisions` has the modification revision of every key, if they exist.
+/// Runs the plan's workload. `revisions` holds the mod revision of each key, if the keys were preloaded.
 pub(crate) fn run(plan: &Plan, revisions: &[i64]) -> Result<Outcome> {
     let workers = Workers::new(plan, plan.connections * plan.in_flight, revisions)?;
     let latencies: Vec<_> = (0..plan.threads)
         .map(|_| Arc::new(Histogram::new()))
         .collect();
-    let pace = Arc::new(Pace::new(plan.rate));
-    let start_worker = |place: Place, channel: Channel, signals: Signals| {
-        let mut worker = workers.get(place.worker, channel);
-        let (latencies, pace) = (latencies[place.thread].clone(), pace.clone());
+    let pacer = Arc::new(Pacer::new(plan.rate));
+    let start_worker = |id: WorkerId, channel: Channel, control: RunControl| {
+        let mut worker = workers.get(id.worker, channel);
+        let (latencies, pacer) = (latencies[id.thread].clone(), pacer.clone());
         async move {
-            let schedule = signals.schedule().await?;
-            while let Some(turn) = pace.turn(&signals, schedule).await {
-                if !turn.is_missed {
-                    worker.operate().await?;
+            let schedule = control.schedule().await?;
+            while let Some(slot) = pacer.next_slot(&control, schedule).await {
+                if !slot.is_missed {
+                    worker.run_operation().await?;
                 }
-                pace.note(turn, schedule, &latencies);
+                pacer.record(slot, schedule, &latencies);
             }
             Ok(())
         }
     };
-    let conduct = |signals: &Signals| measure(plan, signals);
-    let samples = drive::drive(&plan.links(), plan.threads, start_worker, conduct)?;
+    let coordinate = |control: &RunControl| measure(plan, control);
+    let samples = drive::drive(
+        &plan.connection_specs(),
+        plan.threads,
+        start_worker,
+        coordinate,
+    )?;
     let latency = Histogram::new();
     for part in &latencies {
         latency.merge(part);
     }
-    let operations = pace.done(&latency);
+    let operations = pacer.completed(&latency);
     ensure!(
         operations > 0,
-        "no operation ended within {:?}",
+        "no operation completed within {:?}",
         plan.duration
     );
     Ok(outcome(
@@ -70,52 +75,57 @@ pub(crate) fn run(plan: &Plan, revisions: &[i64]) -> Result<Outcome> {
     ))
 }
 
-/// Writes every key of a plan once; answers with the modification revisions.
+/// Writes each key of a plan once. Returns the outcome and the mod revisions.
 pub(crate) fn fill(plan: &Plan) -> Result<(Outcome, Vec<i64>)> {
-    let shape = Plan::new(Work::Fill, plan.endpoints.clone());
-    let plan = match plan.work {
-        Work::Fill => plan.clone(),
+    let defaults = Plan::new(Workload::Fill, plan.endpoints.clone());
+    let plan = match plan.workload {
+        Workload::Fill => plan.clone(),
         _ => Plan {
-            work: Work::Fill,
-            connections: shape.connections,
-            in_flight: shape.in_flight,
+            workload: Workload::Fill,
+            connections: defaults.connections,
+            in_flight: defaults.in_flight,
             ..plan.clone()
         },
     };
     let workers = Workers::new(&plan, plan.connections * plan.in_flight, &[])?;
     let revisions: Arc<[AtomicI64]> = (0..plan.keys).map(|_| AtomicI64::new(0)).collect();
-    let rate = plan.rate.map(|rate| rate.max(FILL_RATE));
-    let (latency, pace) = (Arc::new(Histogram::new()), Arc::new(Pace::new(rate)));
-    let start_worker = |place: Place, channel: Channel, signals: Signals| {
-        let (revisions, latency, pace) = (revisions.clone(), latency.clone(), pace.clone());
-        let mut worker = workers.get(place.worker, channel);
+    let rate = plan.rate.map(|rate| rate.max(MIN_FILL_RATE));
+    let (latency, pacer) = (Arc::new(Histogram::new()), Arc::new(Pacer::new(rate)));
+    let start_worker = |id: WorkerId, channel: Channel, control: RunControl| {
+        let (revisions, latency, pacer) = (revisions.clone(), latency.clone(), pacer.clone());
+        let mut worker = workers.get(id.worker, channel);
         async move {
-            let schedule = signals.schedule().await?;
-            while let Some(turn) = pace.turn(&signals, schedule).await {
-                let key = usize::try_from(turn.number)?;
+            let schedule = control.schedule().await?;
+            while let Some(slot) = pacer.next_slot(&control, schedule).await {
+                let key = usize::try_from(slot.number)?;
                 let Some(revision) = revisions.get(key) else {
                     return Ok(());
                 };
-                revision.store(worker.ask(turn.number, 0).await?.1, Ordering::Relaxed);
-                latency.record(nanoseconds(turn.begin.elapsed()));
+                revision.store(worker.send(slot.number, 0).await?.1, Ordering::Relaxed);
+                latency.record(nanoseconds(slot.begin.elapsed()));
             }
             Ok(())
         }
     };
-    let conduct = |signals: &Signals| {
+    let coordinate = |control: &RunControl| {
         let start = Instant::now();
         let before = Sample::take(&plan)?;
-        signals.begin(Schedule {
+        control.begin(Schedule {
             start,
-            stop: start + NO_END,
+            stop: start + NO_DEADLINE,
         });
-        signals.wait("keys written", || {
+        control.wait("keys written", || {
             let written = latency.count();
             (written, written == plan.keys)
         })?;
         Ok((start, (before, Sample::take(&plan)?)))
     };
-    let (start, samples) = drive::drive(&plan.links(), plan.threads, start_worker, conduct)?;
+    let (start, samples) = drive::drive(
+        &plan.connection_specs(),
+        plan.threads,
+        start_worker,
+        coordinate,
+    )?;
     let revisions = revisions
         .iter()
         .map(|revision| revision.load(Ordering::Relaxed))
@@ -132,17 +142,17 @@ pub(crate) fn fill(plan: &Plan) -> Result<(Outcome, Vec<i64>)> {
     ))
 }
 
-/// A duration in nanoseconds, for the histogram; more than 500 years count as 500 years.
+/// Converts a duration to nanoseconds, saturating at `u64::MAX`.
 pub(crate) fn nanoseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
-pub(crate) fn check_revision(answer: &Answer) -> Result<()> {
-    ensure!(answer.revision > 0, "an answer without a revision");
+pub(crate) fn check_revision(response: &ResponseSummary) -> Result<()> {
+    ensure!(response.revision > 0, "a response without a revision");
     Ok(())
 }
 
-/// The requests of a work.
+/// The request templates of a workload.
 #[derive(Clone)]
 enum Requests {
     Etcd {
@@ -151,26 +161,31 @@ enum Requests {
         /// For the pages after the first.
         next_page: Option<Request>,
     },
-    Api(Objects),
+    Api(ConfigMapRequests),
 }
 
 impl Requests {
     fn new(plan: &Plan) -> Result<Requests> {
         let (endpoint, prefix) = (plan.endpoints[0], &plan.prefix);
         if plan.is_api {
-            return Ok(Requests::Api(Objects::new(endpoint, plan.value_size)?));
+            return Ok(Requests::Api(ConfigMapRequests::new(
+                endpoint,
+                plan.value_size,
+            )?));
         }
-        let limit = PAGE.cast_signed();
-        let (path, request, next_page) = match plan.work {
-            Work::Create | Work::Update => (TXN, Request::update(prefix, plan.value_size), None),
-            Work::Get => (RANGE, Request::get(prefix, false), None),
-            Work::GetSerializable => (RANGE, Request::get(prefix, true), None),
-            Work::ListPages => (
+        let limit = PAGE_SIZE.cast_signed();
+        let (path, request, next_page) = match plan.workload {
+            Workload::Create | Workload::Update => {
+                (TXN, Request::update(prefix, plan.value_size), None)
+            }
+            Workload::Get => (RANGE, Request::get(prefix, false), None),
+            Workload::GetSerializable => (RANGE, Request::get(prefix, true), None),
+            Workload::ListPages => (
                 RANGE,
                 Request::list(prefix, limit),
                 Some(Request::next_page(prefix, limit)),
             ),
-            Work::ListAll => (RANGE, Request::list(prefix, 0), None),
+            Workload::ListAll => (RANGE, Request::list(prefix, 0), None),
             _ => (PUT, Request::put(prefix, plan.value_size), None),
         };
         debug_assert!(
@@ -185,7 +200,7 @@ impl Requests {
     }
 }
 
-/// What the workers of a run have in common.
+/// State shared by the workers of a run.
 pub(super) struct Workers<'a> {
     plan: &'a Plan,
     count: usize,
@@ -196,10 +211,10 @@ pub(super) struct Workers<'a> {
 }
 
 impl<'a> Workers<'a> {
-    /// So many workers, which share the plan's keys.
+    /// Prepares `count` workers that share the plan's keys.
     pub(super) fn new(plan: &'a Plan, count: usize, revisions: &'a [i64]) -> Result<Workers<'a>> {
         ensure!(
-            plan.work != Work::Update || plan.keys >= count as u64,
+            plan.workload != Workload::Update || plan.keys >= count as u64,
             "{count} workers need a key each, there are {}",
             plan.keys
         );
@@ -212,26 +227,26 @@ impl<'a> Workers<'a> {
         })
     }
 
-    /// The worker of a number.
+    /// Creates the worker with index `number`.
     pub(super) fn get(&self, number: usize, channel: Channel) -> Worker {
         let (plan, workers, number) = (self.plan, self.count as u64, number as u64);
-        let keys = match plan.work {
-            Work::Update => plan.keys * number / workers..plan.keys * (number + 1) / workers,
+        let keys = match plan.workload {
+            Workload::Update => plan.keys * number / workers..plan.keys * (number + 1) / workers,
             _ => 0..plan.keys,
         };
-        let own = usize::try_from(keys.start)
+        let bounds = usize::try_from(keys.start)
             .ok()
             .zip(usize::try_from(keys.end).ok());
-        let revisions = match own.and_then(|(start, end)| self.revisions.get(start..end)) {
-            Some(revisions) if plan.work == Work::Update => revisions.to_vec(),
+        let revisions = match bounds.and_then(|(start, end)| self.revisions.get(start..end)) {
+            Some(revisions) if plan.workload == Workload::Update => revisions.to_vec(),
             _ => Vec::new(),
         };
         Worker {
-            work: plan.work,
+            workload: plan.workload,
             channel,
             requests: self.requests.clone(),
-            random: SmallRng::seed_from_u64(match plan.work {
-                Work::Fill => FILL_SEED + number,
+            random: SmallRng::seed_from_u64(match plan.workload {
+                Workload::Fill => FILL_SEED + number,
                 _ => number,
             }),
             keys,
@@ -243,51 +258,51 @@ impl<'a> Workers<'a> {
     }
 }
 
-/// One client that waits for each answer before it asks again.
+/// A client with one request in flight at a time.
 pub(super) struct Worker {
-    work: Work,
+    workload: Workload,
     channel: Channel,
     requests: Requests,
     random: SmallRng,
-    /// Keys that this worker uses: its own for updates, else all.
+    /// The keys that this worker uses: a disjoint range for updates, otherwise all.
     keys: Range<u64>,
-    /// `Update`: modification revision of each key of `keys`.
+    /// For `Update`: the mod revision of each key in `keys`.
     revisions: Vec<i64>,
-    /// `Create`: the next key, for all workers.
+    /// For `Create`: the next key, shared by all workers.
     next: Arc<AtomicU64>,
-    /// `ListPages`: keys seen in this pass, and the revision it reads at.
+    /// For `ListPages`: the number of keys seen in this pass, and the revision that the pass reads at.
     listed: u64,
     listed_at: i64,
 }
 
 impl Worker {
-    /// One operation, and whether its answer is what it must be.
-    pub(super) async fn operate(&mut self) -> Result<()> {
+    /// Performs one operation and verifies its response.
+    pub(super) async fn run_operation(&mut self) -> Result<()> {
         let offset = self.random.random_range(0..self.keys.end - self.keys.start);
         let key = self.keys.start + offset;
-        match self.work {
-            Work::Create => {
+        match self.workload {
+            Workload::Create => {
                 let key = self.next.fetch_add(1, Ordering::Relaxed);
-                let (created, _) = self.ask(key, 0).await?;
-                ensure!(created == 1, "key {key} is there already");
+                let (created, _) = self.send(key, 0).await?;
+                ensure!(created == 1, "key {key} already exists");
             }
-            Work::Update => {
+            Workload::Update => {
                 let slot = usize::try_from(offset)?;
                 let last = self.revisions[slot];
-                let (updated, revision) = self.ask(key, last).await?;
+                let (updated, revision) = self.send(key, last).await?;
                 ensure!(
                     updated == 1,
                     "another writer changed key {key} before its update at revision {last}"
                 );
                 self.revisions[slot] = revision;
             }
-            Work::Get | Work::GetSerializable => {
-                let (found, _) = self.ask(key, 0).await?;
+            Workload::Get | Workload::GetSerializable => {
+                let (found, _) = self.send(key, 0).await?;
                 ensure!(found == 1, "a get of key {key} found {found}");
             }
-            Work::ListPages => self.list_page().await?,
-            Work::ListAll => {
-                let (found, _) = self.ask(0, 0).await?;
+            Workload::ListPages => self.list_page().await?,
+            Workload::ListAll => {
+                let (found, _) = self.send(0, 0).await?;
                 ensure!(
                     found == self.keys.end,
                     "a list found {found} keys, not {}",
@@ -295,15 +310,15 @@ impl Worker {
                 );
             }
             _ => {
-                self.ask(key, 0).await?;
+                self.send(key, 0).await?;
             }
         }
         Ok(())
     }
 
     async fn list_page(&mut self) -> Result<()> {
-        let (found, revision) = self.ask(self.listed, self.listed_at).await?;
-        let expected = PAGE.min(self.keys.end - self.listed);
+        let (found, revision) = self.send(self.listed, self.listed_at).await?;
+        let expected = PAGE_SIZE.min(self.keys.end - self.listed);
         ensure!(
             found == expected,
             "a page after {} keys has {found} keys, not {expected}",
@@ -319,9 +334,9 @@ impl Worker {
         Ok(())
     }
 
-    /// Sends the work's request for a key and a revision. Answers with how many keys were found, created or updated,
-    /// and with the revision.
-    async fn ask(&mut self, key: u64, revision: i64) -> Result<(u64, i64)> {
+    /// Sends the workload's request for a key and revision. Returns the number of keys found, created or updated, and
+    /// the response's revision.
+    async fn send(&mut self, key: u64, revision: i64) -> Result<(u64, i64)> {
         let (channel, random) = (&mut self.channel, &mut self.random);
         match &mut self.requests {
             Requests::Etcd {
@@ -333,22 +348,24 @@ impl Worker {
                     Some(next_page) if key > 0 => next_page.fill(key - 1, revision, random),
                     _ => request.fill(key, revision, random),
                 };
-                let answer = channel.call(method, request).await?;
-                check_revision(&answer)?;
-                // Field 2 has the keys of a range, or whether a transaction did what it was for.
-                let count = u64::from(answer.counts[2]) + answer.numbers[2];
-                Ok((count, answer.revision))
+                let response = channel.call(method, request).await?;
+                check_revision(&response)?;
+                // Field 2 is `kvs` in a range response, and `succeeded` in a transaction response.
+                let count = u64::from(response.counts[2]) + response.numbers[2];
+                Ok((count, response.revision))
             }
             Requests::Api(objects) => {
-                let (head, body) = match self.work {
-                    Work::Get => (objects.get(key)?, Bytes::new()),
-                    Work::ListAll => (objects.list()?, Bytes::new()),
+                let (head, body) = match self.workload {
+                    Workload::Get => (objects.get(key)?, Bytes::new()),
+                    Workload::ListAll => (objects.list()?, Bytes::new()),
                     _ => objects.put(key, revision, random)?,
                 };
-                let (count, found) = objects.receive(channel.ask(head, body).await?).await?;
+                let (count, found) = objects
+                    .receive(channel.send_http(head, body).await?)
+                    .await?;
                 ensure!(
                     found > revision,
-                    "an answer has revision {found}, which is not after {revision}"
+                    "a response has revision {found}, which is not after {revision}"
                 );
                 Ok((count, found))
             }

@@ -1,7 +1,7 @@
 //! The results of a subcommand: paragraphs, tables and plots, as text, Markdown, HTML and JSON.
 
-mod before;
-mod page;
+mod baseline;
+mod html;
 pub(crate) mod plot;
 mod table;
 
@@ -9,16 +9,14 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Error, Result};
+use baseline::{BEFORE, Baseline, NOW};
 use serde::Serialize;
 use serde_json::json;
+pub(crate) use table::{Layout, Measurement, Table, count, number, servers};
 
-use crate::cli::{Invocation, OUTPUT_HEADING};
+use crate::args::{Invocation, OUTPUT_HEADING};
 use crate::console;
-use crate::servers::Conditions;
-
-use before::{BEFORE, Before, NOW};
-
-pub(crate) use table::{Found, Layout, Table, count, number, servers};
+use crate::servers::Environment;
 
 /// Where a report is written, in addition to standard output.
 #[derive(clap::Args)]
@@ -63,9 +61,10 @@ pub(crate) struct BaselineArgs {
 }
 
 impl BaselineArgs {
-    pub(crate) fn read(&self, invocation: &Invocation) -> Result<Option<Before>> {
+    pub(crate) fn read(&self, invocation: &Invocation) -> Result<Option<Baseline>> {
         let file = self.compare.as_ref();
-        file.map(|file| Before::read(file, invocation)).transpose()
+        file.map(|file| Baseline::read(file, invocation))
+            .transpose()
     }
 }
 
@@ -78,84 +77,88 @@ pub(crate) struct PlotArgs {
     plots: Option<PathBuf>,
 }
 
-/// A fault, and words, tables and pictures in their order.
+/// An ordered list of paragraphs, tables and plots, and the error if the run failed.
 pub(crate) struct Report {
-    conditions: Conditions,
-    fault: Option<String>,
-    before: Option<Before>,
+    environment: Environment,
+    error: Option<String>,
+    baseline: Option<Baseline>,
     parts: Vec<Part>,
 }
 
 #[derive(Serialize)]
 #[serde(untagged)]
 enum Part {
-    Words(String),
+    Paragraph(String),
     Table(Table),
-    /// A name, and the picture as SVG.
-    Picture(String, String),
+    /// A name and the SVG source.
+    Plot(String, String),
 }
 
 impl Report {
-    pub(crate) fn new(conditions: Conditions) -> Report {
+    pub(crate) fn new(environment: Environment) -> Report {
         Report {
-            conditions,
-            fault: None,
-            before: None,
+            environment,
+            error: None,
+            baseline: None,
             parts: Vec::new(),
         }
     }
 
-    /// Shows the figures of an earlier run, too.
-    pub(crate) fn beside(mut self, before: Option<Before>) -> Report {
-        if let Some(before) = &before {
-            self.say(&before.about);
+    /// Sets the baseline that tables are compared with.
+    pub(crate) fn with_baseline(mut self, baseline: Option<Baseline>) -> Report {
+        if let Some(baseline) = &baseline {
+            self.add_paragraph(&baseline.description);
         }
-        Report { before, ..self }
+        Report { baseline, ..self }
     }
 
-    /// Says first that something went wrong.
-    pub(crate) fn fail(&mut self, error: &Error) {
-        self.fault = Some(format!("{error:#}"));
+    /// Records that the run failed. The error is shown first.
+    pub(crate) fn set_error(&mut self, error: &Error) {
+        self.error = Some(format!("{error:#}"));
     }
 
     /// Adds a paragraph.
-    pub(crate) fn say(&mut self, words: impl Into<String>) {
-        self.parts.push(Part::Words(words.into()));
+    pub(crate) fn add_paragraph(&mut self, text: impl Into<String>) {
+        self.parts.push(Part::Paragraph(text.into()));
     }
 
     /// Adds a table, unless it has no rows.
-    pub(crate) fn show(&mut self, table: Table) {
+    pub(crate) fn add_table(&mut self, table: Table) {
         if !table.is_empty() {
             self.parts.push(Part::Table(table));
         }
     }
 
-    /// Adds a table of what was found. Answers with everything that it shows, the figures of an earlier run included.
-    pub(crate) fn show_found(&mut self, layout: Layout<'_>, mut found: Vec<Found>) -> Vec<Found> {
-        let Some(before) = &self.before else {
-            self.show(layout.table(&found));
-            return found;
+    /// Adds a table of measurements. Returns all measurements in it, including those of the baseline.
+    pub(crate) fn add_measurements(
+        &mut self,
+        layout: Layout<'_>,
+        mut measurements: Vec<Measurement>,
+    ) -> Vec<Measurement> {
+        let Some(baseline) = &self.baseline else {
+            self.add_table(layout.table(&measurements));
+            return measurements;
         };
-        for one in &mut found {
-            one.server = NOW;
+        for measurement in &mut measurements {
+            measurement.server = NOW;
         }
-        found.extend(before.found(&layout));
+        measurements.extend(baseline.measurements(&layout));
         let layout = Layout {
             servers: &[NOW, BEFORE],
             ratios: layout.columns.len(),
             ..layout
         };
-        self.show(layout.table(&found));
-        found
+        self.add_table(layout.table(&measurements));
+        measurements
     }
 
-    /// Adds a picture. Its name is also that of its file.
-    pub(crate) fn draw(&mut self, name: &str, picture: String) {
-        self.parts.push(Part::Picture(name.to_owned(), picture));
+    /// Adds a plot. `name` is also its file name.
+    pub(crate) fn add_plot(&mut self, name: &str, svg: String) {
+        self.parts.push(Part::Plot(name.to_owned(), svg));
     }
 
-    /// Prints the report, and writes it to the files that `--json`, `--html` and `--markdown` name. The JSON also has
-    /// `runs`, from which the tables were made. A fault without any figure is not printed: the process ends with it.
+    /// Prints the report, and writes it to the `--json`, `--html` and `--markdown` files. The JSON also includes the
+    /// raw `runs`. A failed run without any table is not printed, because the process exits with the error.
     pub(crate) fn publish(
         &self,
         output: &OutputArgs,
@@ -164,26 +167,26 @@ impl Report {
     ) -> Result<()> {
         let parts = self.parts.iter();
         let parts: Vec<_> = parts
-            .filter(|part| !matches!(part, Part::Picture(..)))
+            .filter(|part| !matches!(part, Part::Plot(..)))
             .collect();
         let json = serde_json::to_string_pretty(&json!({
             "command": invocation.command,
             "options": invocation.options,
-            "fault": self.fault,
-            "conditions": self.conditions,
+            "fault": self.error,
+            "conditions": self.environment,
             "report": parts,
             "runs": runs,
         }))?;
         let is_json_printed = output.json.as_deref() == Some("-");
         if is_json_printed {
             console::print(&json)?;
-        } else if self.fault.is_none() || parts.iter().any(|part| matches!(part, Part::Table(_))) {
+        } else if self.error.is_none() || parts.iter().any(|part| matches!(part, Part::Table(_))) {
             console::print(self.render(Table::to_text))?;
         }
-        let page = page::page(self.fault.as_deref(), &self.conditions.line(), &self.parts);
+        let html = html::html(self.error.as_deref(), &self.environment.line(), &self.parts);
         let files = [
             (&output.json, json),
-            (&output.html, page),
+            (&output.html, html),
             (&output.markdown, self.render(Table::to_markdown)),
         ];
         for (path, text) in files {
@@ -202,22 +205,22 @@ impl Report {
         fs::create_dir_all(directory)
             .with_context(|| format!("creating {}", directory.display()))?;
         for part in &self.parts {
-            if let Part::Picture(name, picture) = part {
+            if let Part::Plot(name, svg) = part {
                 let path = directory.join(format!("{name}.svg"));
-                fs::write(&path, picture).with_context(|| format!("writing {}", path.display()))?;
+                fs::write(&path, svg).with_context(|| format!("writing {}", path.display()))?;
             }
         }
         Ok(())
     }
 
     fn render(&self, layout: fn(&Table) -> String) -> String {
-        let mut paragraphs: Vec<String> = self.fault.iter().cloned().collect();
-        paragraphs.push(self.conditions.line());
+        let mut paragraphs: Vec<String> = self.error.iter().cloned().collect();
+        paragraphs.push(self.environment.line());
         for part in &self.parts {
             paragraphs.push(match part {
-                Part::Words(words) => words.clone(),
+                Part::Paragraph(text) => text.clone(),
                 Part::Table(table) => layout(table),
-                Part::Picture(..) => continue,
+                Part::Plot(..) => continue,
             });
         }
         paragraphs.join("\n\n") + "\n"
@@ -226,22 +229,22 @@ impl Report {
 
 #[cfg(test)]
 mod tests {
-    use super::{Found, Layout, Report, Table};
-    use crate::servers::Conditions;
+    use super::{Layout, Measurement, Report, Table};
+    use crate::servers::Environment;
 
     #[test]
     fn a_report_keeps_its_parts_in_order_and_omits_empty_tables() {
-        let layout = Layout::of_figures("figure", &["holdfast"]);
-        let mut report = Report::new(Conditions::default());
-        report.say("Before the table.");
-        report.show(layout.table(&[
-            Found::one("start, s", "holdfast", 1.5),
-            Found::one("memory, MB", "holdfast", 79.0),
+        let layout = Layout::single_metric("metric", &["holdfast"]);
+        let mut report = Report::new(Environment::default());
+        report.add_paragraph("Before the table.");
+        report.add_table(layout.table(&[
+            Measurement::single("start, s", "holdfast", 1.5),
+            Measurement::single("memory, MB", "holdfast", 79.0),
         ]));
-        report.show(layout.table(&[]));
+        report.add_table(layout.table(&[]));
         let text = report.render(Table::to_markdown);
         let expected = "\n\nBefore the table.\n\n\
-             | figure | holdfast |\n\
+             | metric | holdfast |\n\
              |---|---:|\n\
              | start, s | 1.50 |\n\
              | memory, MB | 79.0 |\n";

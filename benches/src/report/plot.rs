@@ -1,24 +1,28 @@
-//! Curves as an SVG picture: over time, or over how much there is of something.
+//! Renders line charts as SVG.
 
 use anyhow::{Result, anyhow};
 use plotters::prelude::*;
 
-use crate::report::{Found, number, servers};
+use crate::report::{Measurement, number, servers};
 
-/// One curve.
+/// One data series.
 pub(crate) struct Curve<'a> {
-    /// What it shows.
+    /// The legend label.
     pub(crate) name: &'a str,
-    /// Each point's place along the horizontal axis, and its figure.
+    /// The `(x, y)` values.
     pub(crate) points: Vec<(f64, f64)>,
 }
 
 impl Curve<'static> {
-    /// One column of a table, whose rows are numbers, for everybody in it.
-    pub(crate) fn of(found: &[Found], column: usize) -> Vec<Curve<'static>> {
-        let curves = servers(found).into_iter().map(|name| {
-            let own = found.iter().filter(|one| one.server == name);
-            let points = own.filter_map(|one| Some((one.row.parse().ok()?, one.values[column]?)));
+    /// Builds one curve per server from a table column. The row names must be numbers, and become the x values.
+    pub(crate) fn from_column(measurements: &[Measurement], column: usize) -> Vec<Curve<'static>> {
+        let curves = servers(measurements).into_iter().map(|name| {
+            let matching = measurements
+                .iter()
+                .filter(|measurement| measurement.server == name);
+            let points = matching.filter_map(|measurement| {
+                Some((measurement.row.parse().ok()?, measurement.values[column]?))
+            });
             Curve {
                 name,
                 points: points.collect(),
@@ -28,56 +32,56 @@ impl Curve<'static> {
     }
 }
 
-/// What an axis shows, and how it is laid out.
+/// The label and scale of an axis.
 #[derive(Clone, Copy)]
 pub(crate) enum Axis<'a> {
-    /// From zero.
+    /// Starts at zero.
     Linear(&'a str),
-    /// Logarithmic: each power of ten has the same length. For figures above zero.
-    Powers(&'a str),
+    /// Base 10. Values must be positive.
+    Logarithmic(&'a str),
 }
 
 impl Axis<'_> {
     fn name(&self) -> &str {
         match self {
-            Axis::Linear(name) | Axis::Powers(name) => name,
+            Axis::Linear(name) | Axis::Logarithmic(name) => name,
         }
     }
 
-    fn place(self, value: f64) -> f64 {
+    fn position(self, value: f64) -> f64 {
         match self {
             Axis::Linear(_) => value,
-            Axis::Powers(_) => value.max(f64::MIN_POSITIVE).log10(),
+            Axis::Logarithmic(_) => value.max(f64::MIN_POSITIVE).log10(),
         }
     }
 
-    /// The label at a place.
-    fn label(self, place: f64) -> String {
+    /// Returns the tick label for a position.
+    fn label(self, position: f64) -> String {
         match self {
-            Axis::Linear(_) => number(place),
-            // A place between two powers has no round number.
-            Axis::Powers(_) if place.fract() != 0.0 => String::new(),
-            Axis::Powers(_) if place < 2.0 => 10_f64.powf(place).to_string(),
-            Axis::Powers(_) => number(10_f64.powf(place)),
+            Axis::Linear(_) => number(position),
+            // Only powers of ten are labeled.
+            Axis::Logarithmic(_) if position.fract() != 0.0 => String::new(),
+            Axis::Logarithmic(_) if position < 2.0 => 10_f64.powf(position).to_string(),
+            Axis::Logarithmic(_) => number(10_f64.powf(position)),
         }
     }
 
-    /// The places of the first and the last value.
+    /// Returns the positions of the two ends of the axis.
     fn range(self, values: impl Iterator<Item = f64> + Clone) -> (f64, f64) {
-        let places = values.map(|value| self.place(value));
-        let end = places.clone().fold(f64::MIN, f64::max);
+        let positions = values.map(|value| self.position(value));
+        let end = positions.clone().fold(f64::MIN, f64::max);
         match self {
             Axis::Linear(_) => (0.0, end),
-            Axis::Powers(_) => {
-                let begin = places.fold(f64::MAX, f64::min).floor();
+            Axis::Logarithmic(_) => {
+                let begin = positions.fold(f64::MAX, f64::min).floor();
                 (begin, end.max(begin + 1.0))
             }
         }
     }
 }
 
-/// So few points are also shown as dots: one alone makes no line.
-const FEW: usize = 20;
+/// Short series also get point markers, because a single point draws no line.
+const MAX_POINTS_WITH_MARKERS: usize = 20;
 
 const COLOURS: [RGBColor; 4] = [
     RGBColor(31, 119, 180),
@@ -86,63 +90,65 @@ const COLOURS: [RGBColor; 4] = [
     RGBColor(148, 103, 189),
 ];
 
-/// Draws curves above each other in one picture: one panel for each group, with its own scale. Answers with the SVG.
+/// Draws vertically stacked panels, each with its own y axis, and returns the SVG.
 pub(crate) fn draw(
     title: &str,
-    along: Axis<'_>,
+    x_axis: Axis<'_>,
     panels: &[(Axis<'_>, Vec<Curve<'_>>)],
 ) -> Result<String> {
-    let mut picture = String::new();
-    draw_into(&mut picture, title, along, panels)?;
-    Ok(picture)
+    let mut svg = String::new();
+    draw_into(&mut svg, title, x_axis, panels)?;
+    Ok(svg)
 }
 
 fn draw_into(
-    picture: &mut String,
+    svg: &mut String,
     title: &str,
-    along: Axis<'_>,
+    x_axis: Axis<'_>,
     panels: &[(Axis<'_>, Vec<Curve<'_>>)],
 ) -> Result<()> {
-    let fault = |error: &dyn std::fmt::Display| anyhow!("drawing {title}: {error}");
+    let draw_error = |error: &dyn std::fmt::Display| anyhow!("drawing {title}: {error}");
     let height = 60 + 220 * u32::try_from(panels.len())?;
-    let root = SVGBackend::with_string(picture, (900, height)).into_drawing_area();
-    root.fill(&WHITE).map_err(|error| fault(&error))?;
+    let root = SVGBackend::with_string(svg, (900, height)).into_drawing_area();
+    root.fill(&WHITE).map_err(|error| draw_error(&error))?;
     let root = root
         .titled(title, ("sans-serif", 20))
-        .map_err(|error| fault(&error))?;
-    for ((up, curves), area) in panels.iter().zip(root.split_evenly((panels.len(), 1))) {
+        .map_err(|error| draw_error(&error))?;
+    for ((y_axis, curves), area) in panels.iter().zip(root.split_evenly((panels.len(), 1))) {
         let points = curves.iter().flat_map(|curve| &curve.points);
-        let (begin, end) = along.range(points.clone().map(|point| point.0));
-        let (bottom, top) = up.range(points.map(|point| point.1));
-        let room = 0.1 * (top - bottom).max(1e-9);
+        let (begin, end) = x_axis.range(points.clone().map(|point| point.0));
+        let (bottom, top) = y_axis.range(points.map(|point| point.1));
+        let headroom = 0.1 * (top - bottom).max(1e-9);
         let mut chart = ChartBuilder::on(&area)
             .margin(8)
             .margin_right(24)
             .x_label_area_size(28)
             .y_label_area_size(70)
-            .build_cartesian_2d(begin..end.max(begin + 0.1), bottom..top + room)
-            .map_err(|error| fault(&error))?;
+            .build_cartesian_2d(begin..end.max(begin + 0.1), bottom..top + headroom)
+            .map_err(|error| draw_error(&error))?;
         chart
             .configure_mesh()
-            .x_desc(along.name())
-            .y_desc(up.name())
-            .x_label_formatter(&|place| along.label(*place))
-            .y_label_formatter(&|place| up.label(*place))
+            .x_desc(x_axis.name())
+            .y_desc(y_axis.name())
+            .x_label_formatter(&|position| x_axis.label(*position))
+            .y_label_formatter(&|position| y_axis.label(*position))
             .light_line_style(WHITE)
             .draw()
-            .map_err(|error| fault(&error))?;
+            .map_err(|error| draw_error(&error))?;
         for (curve, colour) in curves.iter().zip(COLOURS) {
-            let places = curve.points.iter();
-            let places = places.map(|(x, y)| (along.place(*x), up.place(*y)));
-            if places.len() <= FEW {
-                let dots = places
+            let positions = curve.points.iter();
+            let positions = positions.map(|(x, y)| (x_axis.position(*x), y_axis.position(*y)));
+            if positions.len() <= MAX_POINTS_WITH_MARKERS {
+                let dots = positions
                     .clone()
-                    .map(|place| Circle::new(place, 3, colour.filled()));
-                chart.draw_series(dots).map_err(|error| fault(&error))?;
+                    .map(|position| Circle::new(position, 3, colour.filled()));
+                chart
+                    .draw_series(dots)
+                    .map_err(|error| draw_error(&error))?;
             }
             let series = chart
-                .draw_series(LineSeries::new(places, colour))
-                .map_err(|error| fault(&error))?;
+                .draw_series(LineSeries::new(positions, colour))
+                .map_err(|error| draw_error(&error))?;
             if !curve.name.is_empty() {
                 series
                     .label(curve.name)
@@ -157,9 +163,9 @@ fn draw_into(
             .position(SeriesLabelPosition::UpperLeft)
             .background_style(WHITE.mix(0.8))
             .draw()
-            .map_err(|error| fault(&error))?;
+            .map_err(|error| draw_error(&error))?;
     }
-    root.present().map_err(|error| fault(&error))
+    root.present().map_err(|error| draw_error(&error))
 }
 
 #[cfg(test)]
@@ -168,9 +174,9 @@ mod tests {
 
     #[test]
     fn powers_of_ten_are_equally_far_apart_and_labelled_by_their_value() {
-        let axis = Axis::Powers("watchers");
+        let axis = Axis::Logarithmic("watchers");
         assert_eq!(axis.range([10.0, 1000.0].into_iter()), (1.0, 3.0));
-        let labels = [0.1, 10.0, 30.0, 1000.0].map(|value| axis.label(axis.place(value)));
+        let labels = [0.1, 10.0, 30.0, 1000.0].map(|value| axis.label(axis.position(value)));
         assert_eq!(labels, ["0.1", "10", "", "1,000"]);
         let linear = Axis::Linear("minutes");
         assert_eq!(linear.range([2.0, 5.0].into_iter()), (0.0, 5.0));

@@ -1,45 +1,43 @@
-//! Tables of figures, several servers side by side: medians with their spread, and ratios.
+//! Result tables that compare servers side by side, with medians, ranges and ratios.
 
 use serde::Serialize;
 
-use crate::report::before::BEFORE;
+use crate::report::baseline::BEFORE;
 
-/// Median and spread of one figure over the rounds.
+/// The median and range of one metric over all rounds.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub(crate) struct Figure {
+pub(crate) struct Summary {
     pub(crate) median: f64,
-    pub(crate) least: f64,
-    pub(crate) most: f64,
+    #[serde(rename = "least")]
+    pub(crate) min: f64,
+    #[serde(rename = "most")]
+    pub(crate) max: f64,
 }
 
-impl Figure {
-    pub(crate) fn of(mut values: Vec<f64>) -> Option<Figure> {
+impl Summary {
+    pub(crate) fn new(mut values: Vec<f64>) -> Option<Summary> {
         values.sort_by(f64::total_cmp);
-        let (least, most) = (*values.first()?, *values.last()?);
+        let (min, max) = (*values.first()?, *values.last()?);
         let middle = values.len() / 2;
         let median = if values.len() % 2 == 1 {
             values[middle]
         } else {
             (values[middle - 1] + values[middle]) / 2.0
         };
-        Some(Figure {
-            median,
-            least,
-            most,
-        })
+        Some(Summary { median, min, max })
     }
 
     pub(crate) fn with_spread(self) -> String {
-        let [median, least, most] = [self.median, self.least, self.most].map(number);
-        if least == most {
+        let [median, min, max] = [self.median, self.min, self.max].map(number);
+        if min == max {
             median
         } else {
-            format!("{median} ({least}-{most})")
+            format!("{median} ({min}-{max})")
         }
     }
 }
 
-/// Three significant digits, with thousands separated.
+/// Formats a number with about three significant digits and thousands separators.
 pub(crate) fn number(value: f64) -> String {
     if value < 10.0 {
         return format!("{value:.2}");
@@ -50,9 +48,9 @@ pub(crate) fn number(value: f64) -> String {
     separated(&format!("{value:.0}"))
 }
 
-/// How many there are of something, with thousands separated.
-pub(crate) fn count(things: u64) -> String {
-    separated(&things.to_string())
+/// Formats an integer with thousands separators.
+pub(crate) fn count(value: u64) -> String {
+    separated(&value.to_string())
 }
 
 fn separated(digits: &str) -> String {
@@ -66,19 +64,19 @@ fn separated(digits: &str) -> String {
     text
 }
 
-/// What one run found for a row of a table: a value for each column, as far as the run has one.
+/// One run's values for one table row. A column that the run did not measure is `None`.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct Found {
+pub(crate) struct Measurement {
     pub(crate) row: String,
-    /// Whose figures these are.
+    /// The server that was measured.
     pub(crate) server: &'static str,
     pub(crate) values: Vec<Option<f64>>,
 }
 
-impl Found {
-    /// For a table of single figures.
-    pub(crate) fn one(row: &str, server: &'static str, value: f64) -> Found {
-        Found {
+impl Measurement {
+    /// Creates a measurement for a single-metric table.
+    pub(crate) fn single(row: &str, server: &'static str, value: f64) -> Measurement {
+        Measurement {
             row: row.to_owned(),
             server,
             values: vec![Some(value)],
@@ -86,12 +84,12 @@ impl Found {
     }
 }
 
-/// Everybody who has figures, in order.
-pub(crate) fn servers(found: &[Found]) -> Vec<&'static str> {
+/// Returns the distinct servers, in order of first appearance.
+pub(crate) fn servers(measurements: &[Measurement]) -> Vec<&'static str> {
     let mut servers = Vec::new();
-    for found in found {
-        if !servers.contains(&found.server) {
-            servers.push(found.server);
+    for measurements in measurements {
+        if !servers.contains(&measurements.server) {
+            servers.push(measurements.server);
         }
     }
     servers
@@ -99,19 +97,19 @@ pub(crate) fn servers(found: &[Found]) -> Vec<&'static str> {
 
 /// The columns of a table.
 pub(crate) struct Layout<'a> {
-    /// What the rows are.
+    /// The header of the first column.
     pub(crate) rows: &'static str,
-    /// The names of what is compared.
+    /// The names of the compared servers.
     pub(crate) servers: &'a [&'static str],
-    /// Name and unit of each figure, the same for all servers.
+    /// The name and unit of each metric, repeated for every server.
     pub(crate) columns: &'static [&'static str],
-    /// So many columns are also shown as ratios of the first server to the second.
+    /// The number of leading metrics that also get a column with the ratio of the first server to the second.
     pub(crate) ratios: usize,
 }
 
 impl<'a> Layout<'a> {
-    /// One figure in a row, whose name ends with a comma and the unit.
-    pub(crate) fn of_figures(rows: &'static str, servers: &'a [&'static str]) -> Layout<'a> {
+    /// Creates a layout with one metric per row. Row names end with a comma and the unit.
+    pub(crate) fn single_metric(rows: &'static str, servers: &'a [&'static str]) -> Layout<'a> {
         Layout {
             rows,
             servers,
@@ -120,33 +118,38 @@ impl<'a> Layout<'a> {
         }
     }
 
-    /// Puts together what was found: medians for each row, server and column.
-    pub(crate) fn table(&self, found: &[Found]) -> Table {
+    /// Builds the table, with the median for each row, server and column.
+    pub(crate) fn table(&self, measurements: &[Measurement]) -> Table {
         let mut names: Vec<&str> = Vec::new();
-        for found in found {
-            if !names.contains(&found.row.as_str()) {
-                names.push(&found.row);
+        for measurements in measurements {
+            if !names.contains(&measurements.row.as_str()) {
+                names.push(&measurements.row);
             }
         }
         Table {
             columns: self.columns,
             head: self.head(),
-            rows: names.iter().map(|name| self.row(name, found)).collect(),
+            rows: names
+                .iter()
+                .map(|name| self.row(name, measurements))
+                .collect(),
         }
     }
 
-    /// The columns that are shown of the server at this place. Of an earlier run, ratios say enough.
-    fn shown(&self, place: usize) -> usize {
+    /// Returns how many columns are shown for the server at `index`. A multi-column baseline appears only as ratios.
+    fn visible_columns(&self, index: usize) -> usize {
         match self.columns.len() {
-            many if many > 1 && self.servers[place] == BEFORE => 0,
+            many if many > 1 && self.servers[index] == BEFORE => 0,
             all => all,
         }
     }
 
     fn head(&self) -> Vec<String> {
         let mut head = vec![self.rows.to_owned()];
-        for (place, server) in self.servers.iter().enumerate() {
-            let columns = self.columns[..self.shown(place)].iter().enumerate();
+        for (index, server) in self.servers.iter().enumerate() {
+            let columns = self.columns[..self.visible_columns(index)]
+                .iter()
+                .enumerate();
             head.extend(columns.map(|(column, name)| match column {
                 0 => format!("{server} {name}"),
                 _ => (*name).to_owned(),
@@ -157,37 +160,38 @@ impl<'a> Layout<'a> {
         head.iter().map(|cell| cell.trim().to_owned()).collect()
     }
 
-    fn row(&self, name: &str, found: &[Found]) -> Row {
-        let figure = |server: &str, column: usize| {
-            let found = found.iter();
-            let found = found.filter(|one| (one.row.as_str(), one.server) == (name, server));
-            Figure::of(found.filter_map(|one| one.values[column]).collect())
+    fn row(&self, name: &str, measurements: &[Measurement]) -> Row {
+        let summary = |server: &str, column: usize| {
+            let measurements = measurements.iter();
+            let measurements =
+                measurements.filter(|one| (one.row.as_str(), one.server) == (name, server));
+            Summary::new(measurements.filter_map(|one| one.values[column]).collect())
         };
-        let figures = self.servers.iter().map(|server| {
+        let summaries = self.servers.iter().map(|server| {
             let columns = 0..self.columns.len();
-            columns.map(|column| figure(server, column)).collect()
+            columns.map(|column| summary(server, column)).collect()
         });
-        let figures: Vec<Vec<Option<Figure>>> = figures.collect();
+        let summaries: Vec<Vec<Option<Summary>>> = summaries.collect();
         let ratio = |column: usize| {
-            let (ours, theirs) = figures[0][column].zip(figures.get(1)?[column])?;
+            let (ours, theirs) = summaries[0][column].zip(summaries.get(1)?[column])?;
             (theirs.median > 0.0).then(|| ours.median / theirs.median)
         };
 
         let missing = || "-".to_owned();
         let mut cells = vec![name.to_owned()];
-        for (place, figures) in figures.iter().enumerate() {
-            let figures = figures[..self.shown(place)].iter().enumerate();
-            cells.extend(figures.map(|(column, figure)| match figure {
+        for (index, summaries) in summaries.iter().enumerate() {
+            let summaries = summaries[..self.visible_columns(index)].iter().enumerate();
+            cells.extend(summaries.map(|(column, summary)| match summary {
                 None => missing(),
-                Some(figure) if column == 0 => figure.with_spread(),
-                Some(figure) => number(figure.median),
+                Some(summary) if column == 0 => summary.with_spread(),
+                Some(summary) => number(summary.median),
             }));
         }
         let ratios = (0..self.ratios).map(ratio);
         cells
             .extend(ratios.map(|ratio| ratio.map_or_else(missing, |ratio| format!("{ratio:.2}x"))));
 
-        Row { cells, figures }
+        Row { cells, summaries }
     }
 }
 
@@ -196,10 +200,10 @@ fn without_unit(column: &str) -> &str {
     column.split_once(' ').map_or(column, |(name, _)| name)
 }
 
-/// A table that is ready to be shown.
+/// A formatted table.
 #[derive(Debug, Serialize)]
 pub(crate) struct Table {
-    /// Names of the figures of each server.
+    /// The metric names, which are the same for each server.
     columns: &'static [&'static str],
     head: Vec<String>,
     rows: Vec<Row>,
@@ -208,8 +212,9 @@ pub(crate) struct Table {
 #[derive(Debug, Serialize)]
 struct Row {
     cells: Vec<String>,
-    /// By server and column.
-    figures: Vec<Vec<Option<Figure>>>,
+    /// Indexed by server, then by column.
+    #[serde(rename = "figures")]
+    summaries: Vec<Vec<Option<Summary>>>,
 }
 
 impl Table {
@@ -228,7 +233,7 @@ impl Table {
         let lines = self.lines().map(|row| {
             let cells = row.iter().zip(&widths).enumerate();
             let cells = cells.map(|(column, (cell, width))| {
-                // Names to the left, figures to the right.
+                // Left-align names and right-align numbers.
                 if column == 0 {
                     format!("{cell:<width$}")
                 } else {
@@ -252,33 +257,36 @@ impl Table {
 
 #[cfg(test)]
 mod tests {
-    use super::{Figure, Found, Layout, count, number};
+    use super::{Layout, Measurement, Summary, count, number};
 
     #[test]
-    fn the_median_of_an_even_number_lies_between_the_middle_two() {
-        let figure = Figure::of(vec![4.0, 1.0, 9.0, 2.0]).unwrap();
+    fn the_median_of_an_even_count_is_the_mean_of_the_middle_two() {
+        let summary = Summary::new(vec![4.0, 1.0, 9.0, 2.0]).unwrap();
         assert_eq!(
-            figure,
-            Figure {
+            summary,
+            Summary {
                 median: 3.0,
-                least: 1.0,
-                most: 9.0
+                min: 1.0,
+                max: 9.0
             }
         );
-        assert_eq!(Figure::of(vec![7.0, 5.0, 6.0]).unwrap().median, 6.0);
-        assert_eq!(Figure::of(Vec::new()), None);
-        assert_eq!(figure.with_spread(), "3.00 (1.00-9.00)");
+        assert_eq!(Summary::new(vec![7.0, 5.0, 6.0]).unwrap().median, 6.0);
+        assert_eq!(Summary::new(Vec::new()), None);
+        assert_eq!(summary.with_spread(), "3.00 (1.00-9.00)");
     }
 
     #[test]
     fn small_numbers_show_decimals_and_large_numbers_do_not() {
-        let shown = [0.4567, 24.06, 350.4, 28_123.4, 1_234_567.0].map(number);
-        assert_eq!(shown, ["0.46", "24.1", "350", "28,123", "1,234,567"]);
+        let visible_columns = [0.4567, 24.06, 350.4, 28_123.4, 1_234_567.0].map(number);
+        assert_eq!(
+            visible_columns,
+            ["0.46", "24.1", "350", "28,123", "1,234,567"]
+        );
         assert_eq!([5, 1_234].map(count), ["5", "1,234"]);
     }
 
-    fn found(row: &str, server: &'static str, values: [f64; 2]) -> Found {
-        Found {
+    fn measurements(row: &str, server: &'static str, values: [f64; 2]) -> Measurement {
+        Measurement {
             row: row.to_owned(),
             server,
             values: values.map(Some).to_vec(),
@@ -294,10 +302,10 @@ mod tests {
             ratios: 2,
         };
         let table = layout.table(&[
-            found("put", "holdfast", [20.0, 3.0]),
-            found("put", "holdfast", [30.0, 3.0]),
-            found("put", "etcd", [50.0, 2.0]),
-            found("get", "etcd", [9.0, 1.0]),
+            measurements("put", "holdfast", [20.0, 3.0]),
+            measurements("put", "holdfast", [30.0, 3.0]),
+            measurements("put", "etcd", [50.0, 2.0]),
+            measurements("get", "etcd", [9.0, 1.0]),
         ]);
         assert_eq!(
             table.to_markdown(),
@@ -313,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn an_earlier_run_is_shown_as_ratios_if_there_are_several_figures() {
+    fn a_baseline_with_several_columns_is_shown_as_ratios() {
         let layout = Layout {
             rows: "watchers",
             servers: &["now", "before"],
@@ -321,8 +329,8 @@ mod tests {
             ratios: 2,
         };
         let table = layout.table(&[
-            found("10", "now", [20.0, 3.0]),
-            found("10", "before", [10.0, 2.0]),
+            measurements("10", "now", [20.0, 3.0]),
+            measurements("10", "before", [10.0, 2.0]),
         ]);
         assert_eq!(
             table.to_markdown(),

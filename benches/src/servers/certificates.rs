@@ -1,7 +1,7 @@
-//! Certificates for runs with TLS. Both servers and all clients show the same one.
+//! Certificates for runs with TLS. Both servers and all clients present the same certificate.
 //!
-//! Clients offer one version and one cipher, those that Go's clients get. With a choice, etcd would take another cipher
-//! than Holdfast. No session is resumed, so every connection costs a whole handshake.
+//! Clients offer only the TLS version and cipher suite that Go clients negotiate, because etcd and Holdfast would
+//! otherwise choose different ones. Session resumption is disabled, so every connection costs a full handshake.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -22,33 +22,34 @@ use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use crate::wire::Endpoint;
 
-// The names under which a node looks for its authority.
-const AUTHORITY: &str = "ca.crt";
-const AUTHORITY_KEY: &str = "ca.key";
+// The file names under which Holdfast expects its CA.
+const CA_CERTIFICATE: &str = "ca.crt";
+const CA_KEY: &str = "ca.key";
 const CERTIFICATE: &str = "all.crt";
 const KEY: &str = "all.key";
 
-/// The group that may do everything in a Kubernetes API.
+/// Kubernetes' superuser group.
 const MASTERS: &str = "system:masters";
 
-/// An authority and what it has signed.
+/// A CA and the certificates that it issued.
 #[derive(Clone)]
 pub(crate) struct Certificates {
-    pub(crate) folder: PathBuf,
-    /// What clients accept and show.
+    pub(crate) dir: PathBuf,
+    /// The client configuration with the shared certificate.
     client: &'static Arc<ClientConfig>,
-    /// The same for a user of a Kubernetes API who has only the rights of its roles, and for a client without a certificate.
-    others: [&'static Arc<ClientConfig>; 2],
+    /// The client configurations for [`Self::USER`], who only has RBAC permissions, and for a client without a
+    /// certificate.
+    unprivileged: [&'static Arc<ClientConfig>; 2],
 }
 
 impl Certificates {
-    /// Makes them, and writes what servers need into `folder`.
-    pub(crate) fn make(folder: &Path) -> Result<Certificates> {
+    /// Generates the certificates, and writes the files that servers need to `dir`.
+    pub(crate) fn generate(dir: &Path) -> Result<Certificates> {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, "ca");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-        let authority = CertifiedIssuer::self_signed(params, KeyPair::generate()?)?;
+        let ca = CertifiedIssuer::self_signed(params, KeyPair::generate()?)?;
         let mut params = CertificateParams::new(vec!["127.0.0.1".to_owned()])?;
         let subject = &mut params.distinguished_name;
         subject.push(DnType::CommonName, "all");
@@ -58,19 +59,19 @@ impl Certificates {
             ExtendedKeyUsagePurpose::ClientAuth,
         ];
         let key = KeyPair::generate()?;
-        let certificate = params.signed_by(&key, &*authority)?;
-        fs::write(folder.join(AUTHORITY), authority.pem())?;
-        fs::write(folder.join(AUTHORITY_KEY), authority.key().serialize_pem())?;
-        fs::write(folder.join(CERTIFICATE), certificate.pem())?;
-        fs::write(folder.join(KEY), key.serialize_pem())?;
+        let certificate = params.signed_by(&key, &*ca)?;
+        fs::write(dir.join(CA_CERTIFICATE), ca.pem())?;
+        fs::write(dir.join(CA_KEY), ca.key().serialize_pem())?;
+        fs::write(dir.join(CERTIFICATE), certificate.pem())?;
+        fs::write(dir.join(KEY), key.serialize_pem())?;
 
         let mut provider = ring::default_provider();
         provider.cipher_suites = vec![ring::cipher_suite::TLS13_AES_128_GCM_SHA256];
-        let mut authorities = RootCertStore::empty();
-        authorities.add(authority.der().clone())?;
+        let mut roots = RootCertStore::empty();
+        roots.add(ca.der().clone())?;
         let builder = ClientConfig::builder_with_provider(Arc::new(provider))
             .with_protocol_versions(&[&TLS13])?
-            .with_root_certificates(authorities);
+            .with_root_certificates(roots);
         let finish = |mut client: ClientConfig| {
             client.alpn_protocols = vec![b"h2".to_vec()];
             client.resumption = Resumption::disabled();
@@ -82,31 +83,31 @@ impl Certificates {
         params
             .distinguished_name
             .push(DnType::OrganizationName, "users");
-        let of_user = vec![params.signed_by(&key, &*authority)?.der().clone()];
+        let user_chain = vec![params.signed_by(&key, &*ca)?.der().clone()];
         let key = PrivateKeyDer::from(key);
         let user = builder
             .clone()
-            .with_client_auth_cert(of_user, key.clone_key())?;
-        let others = [finish(user), finish(builder.clone().with_no_client_auth())];
+            .with_client_auth_cert(user_chain, key.clone_key())?;
+        let unprivileged = [finish(user), finish(builder.clone().with_no_client_auth())];
         Ok(Certificates {
-            folder: folder.to_owned(),
+            dir: dir.to_owned(),
             client: finish(builder.with_client_auth_cert(vec![certificate.der().clone()], key)?),
-            others,
+            unprivileged,
         })
     }
 
-    /// The name in the second certificate.
+    /// The common name of the unprivileged user.
     pub(crate) const USER: &str = "ann";
 
-    /// The same port for that user, and for a client without a certificate.
-    pub(crate) fn others(&self, endpoint: Endpoint) -> [Endpoint; 2] {
-        self.others.map(|tls| Endpoint {
+    /// Returns copies of `endpoint` for [`Self::USER`] and for a client without a certificate.
+    pub(crate) fn unprivileged(&self, endpoint: Endpoint) -> [Endpoint; 2] {
+        self.unprivileged.map(|tls| Endpoint {
             tls: Some(tls),
             ..endpoint
         })
     }
 
-    /// A port whose clients show the certificate.
+    /// Returns an endpoint whose clients present the shared certificate.
     pub(crate) fn endpoint(&self, address: SocketAddr) -> Endpoint {
         Endpoint {
             tls: Some(self.client),
@@ -114,13 +115,13 @@ impl Certificates {
         }
     }
 
-    /// Flags that name the files of the authority, the certificate and its key.
+    /// Formats `flags` with the paths of the CA certificate, the certificate and its key.
     pub(crate) fn files(&self, flags: [&str; 3]) -> [String; 3] {
-        let files = [AUTHORITY, CERTIFICATE, KEY].map(|name| self.folder.join(name));
-        std::array::from_fn(|place| format!("--{}={}", flags[place], files[place].display()))
+        let files = [CA_CERTIFICATE, CERTIFICATE, KEY].map(|name| self.dir.join(name));
+        std::array::from_fn(|index| format!("--{}={}", flags[index], files[index].display()))
     }
 
-    /// The flags with which a server shows its certificate and wants one from every client.
+    /// Returns the server flags for mutual TLS.
     pub(super) fn flags(&self) -> Vec<String> {
         let mut flags = self
             .files(["trusted-ca-file", "cert-file", "key-file"])
@@ -129,7 +130,7 @@ impl Certificates {
         flags
     }
 
-    /// What leads Kubernetes' programs to an API.
+    /// Returns a kubeconfig for the API server at `api`.
     pub(crate) fn kubeconfig(&self, api: SocketAddr) -> String {
         json!({
             "apiVersion": "v1",
@@ -138,11 +139,11 @@ impl Certificates {
             "contexts": [{"name": "bench", "context": {"cluster": "bench", "user": "all"}}],
             "clusters": [{"name": "bench", "cluster": {
                 "server": format!("https://{api}"),
-                "certificate-authority": self.folder.join(AUTHORITY),
+                "certificate-authority": self.dir.join(CA_CERTIFICATE),
             }}],
             "users": [{"name": "all", "user": {
-                "client-certificate": self.folder.join(CERTIFICATE),
-                "client-key": self.folder.join(KEY),
+                "client-certificate": self.dir.join(CERTIFICATE),
+                "client-key": self.dir.join(KEY),
             }}],
         })
         .to_string()
@@ -161,20 +162,19 @@ mod tests {
     use tokio_rustls::rustls::server::WebPkiClientVerifier;
     use tokio_rustls::rustls::{CipherSuite, ProtocolVersion, RootCertStore, ServerConfig};
 
-    use super::{AUTHORITY, CERTIFICATE, Certificates, KEY};
+    use super::{CA_CERTIFICATE, CERTIFICATE, Certificates, KEY};
     use crate::wire;
 
     #[tokio::test]
-    async fn a_client_shows_its_certificate_and_offers_one_cipher() {
-        let folder = tempfile::tempdir().unwrap();
-        let certificates = Certificates::make(folder.path()).unwrap();
-        let read = |name: &str| CertificateDer::from_pem_file(folder.path().join(name)).unwrap();
-        let mut authorities = RootCertStore::empty();
-        authorities.add(read(AUTHORITY)).unwrap();
+    async fn a_client_presents_its_certificate_and_offers_one_cipher() {
+        let dir = tempfile::tempdir().unwrap();
+        let certificates = Certificates::generate(dir.path()).unwrap();
+        let read = |name: &str| CertificateDer::from_pem_file(dir.path().join(name)).unwrap();
+        let mut roots = RootCertStore::empty();
+        roots.add(read(CA_CERTIFICATE)).unwrap();
         let provider = Arc::new(ring::default_provider());
-        let clients =
-            WebPkiClientVerifier::builder_with_provider(authorities.into(), provider.clone());
-        let key = PrivateKeyDer::from_pem_file(folder.path().join(KEY)).unwrap();
+        let clients = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
+        let key = PrivateKeyDer::from_pem_file(dir.path().join(KEY)).unwrap();
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .unwrap()

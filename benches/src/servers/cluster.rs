@@ -1,4 +1,4 @@
-//! Three members on this machine, each a server with ports and a folder of its own.
+//! A local three-member cluster. Each member has its own ports and data directory.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -11,17 +11,17 @@ use holdfast_proto::etcd::etcdserverpb::{
 use prost::Message;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::servers::server::{PATIENCE, Server, free_addresses};
-use crate::servers::{Side, Start};
+use crate::servers::server::{SERVER_TIMEOUT, Server, free_addresses};
+use crate::servers::{ServerSpec, Start};
 use crate::wire::{self, Endpoint, Method};
 
-/// How many members a cluster has here.
+/// The size of a local cluster.
 pub(crate) const MEMBERS: usize = 3;
-/// How long a member may take to tell its status.
-const STATUS_PATIENCE: Duration = Duration::from_secs(1);
-/// How long any other call may take.
-const CALL_PATIENCE: Duration = Duration::from_secs(10);
-const POLL: Duration = Duration::from_millis(10);
+/// Timeout for a status request.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout for any other request.
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Parses the size of a local cluster.
 pub(crate) fn member_count(text: &str) -> Result<usize, String> {
@@ -32,10 +32,10 @@ pub(crate) fn member_count(text: &str) -> Result<usize, String> {
     count.ok_or_else(|| format!("expected 1 or {MEMBERS}"))
 }
 
-/// A cluster on fresh data; all its members are killed when it is dropped.
+/// A cluster on fresh data. Its members are killed when it is dropped.
 pub(crate) struct Cluster {
-    side: Side,
-    folder: PathBuf,
+    spec: ServerSpec,
+    dir: PathBuf,
     /// Flags of every member.
     flags: Vec<String>,
     /// The peer address of each member.
@@ -44,23 +44,23 @@ pub(crate) struct Cluster {
     runtime: Runtime,
 }
 
-/// The leader in the opinion of one member.
+/// The leader and term that one member reports.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Opinion {
+struct LeaderView {
     member: u64,
     leader: u64,
     term: u64,
 }
 
 impl Start for Cluster {
-    /// Starts all members, and waits until they agree on a leader and answer.
-    fn start(side: &Side, folder: &Path, flags: &[String]) -> Result<Cluster> {
+    /// Starts all members, and waits until they are healthy.
+    fn start(spec: &ServerSpec, dir: &Path, flags: &[String]) -> Result<Cluster> {
         let addresses: [SocketAddr; 2 * MEMBERS] = free_addresses()?;
         let (clients, peers) = addresses.split_at(MEMBERS);
         let all = initial_cluster(peers);
         let mut cluster = Cluster {
-            side: side.clone(),
-            folder: folder.to_owned(),
+            spec: spec.clone(),
+            dir: dir.to_owned(),
             flags: flags.to_vec(),
             peers: peers.to_vec(),
             members: Vec::new(),
@@ -73,33 +73,32 @@ impl Start for Cluster {
         Ok(cluster)
     }
 
-    /// Those of every member.
-    fn last_words(&self) -> String {
-        let words = self.members.iter().enumerate();
-        let words =
-            words.map(|(number, member)| format!("{}: {}", name(number), member.last_words()));
-        words.collect::<Vec<_>>().join("\n")
+    /// Returns the last log lines of every member.
+    fn log_tail(&self) -> String {
+        let tail = self.members.iter().enumerate();
+        let tail = tail.map(|(number, member)| format!("{}: {}", name(number), member.log_tail()));
+        tail.collect::<Vec<_>>().join("\n")
     }
 }
 
 impl Cluster {
     /// Starts the next member.
-    fn spawn(&mut self, [client, peer]: [SocketAddr; 2], more: Vec<String>) -> Result<()> {
+    fn spawn(&mut self, [client, peer]: [SocketAddr; 2], extra_flags: Vec<String>) -> Result<()> {
         let name = name(self.members.len());
         let mut arguments = vec![
             format!("--name={name}"),
             format!("--initial-advertise-peer-urls=http://{peer}"),
         ];
-        arguments.extend(more);
+        arguments.extend(extra_flags);
         arguments.extend_from_slice(&self.flags);
-        let folder = self.folder.join(name);
-        let member = Server::spawn(&self.side, &folder, [client, peer], arguments)?;
+        let dir = self.dir.join(name);
+        let member = Server::spawn(&self.spec, &dir, [client, peer], arguments)?;
         self.members.push(member);
         Ok(())
     }
 
-    /// Adds a learner, starts it, and does not wait for it; answers its id.
-    pub(crate) fn grow(&mut self) -> Result<u64> {
+    /// Adds and starts a learner without waiting for it, and returns its member ID.
+    pub(crate) fn add_learner(&mut self) -> Result<u64> {
         let [client, peer] = free_addresses()?;
         let request = MemberAddRequest {
             peer_urls: vec![format!("http://{peer}")],
@@ -107,17 +106,17 @@ impl Cluster {
         };
         let path = "/etcdserverpb.Cluster/MemberAdd";
         let added: MemberAddResponse = self.call(0, path, &request)?;
-        let id = added.member.context("an answer without the member")?.id;
+        let id = added.member.context("a response without the member")?.id;
         self.peers.push(peer);
-        let more = vec![
+        let extra_flags = vec![
             format!("--initial-cluster={}", initial_cluster(&self.peers)),
             "--initial-cluster-state=existing".to_owned(),
         ];
-        self.spawn([client, peer], more)?;
+        self.spawn([client, peer], extra_flags)?;
         Ok(id)
     }
 
-    /// One call to a member, on a connection of its own.
+    /// Sends a unary request to a member on a new connection.
     pub(crate) fn call<T: Message + Default>(
         &self,
         member: usize,
@@ -130,33 +129,33 @@ impl Cluster {
                 let method = Method::new(endpoint, path)?;
                 wire::connect(endpoint).await?.fetch(&method, request).await
             };
-            tokio::time::timeout(CALL_PATIENCE, call)
+            tokio::time::timeout(CALL_TIMEOUT, call)
                 .await
-                .with_context(|| format!("no answer to {path}"))?
+                .with_context(|| format!("no response to {path}"))?
         })
     }
 
-    /// A member, by its number.
+    /// Returns the member with index `number`.
     pub(crate) fn member(&mut self, number: usize) -> &mut Server {
         &mut self.members[number]
     }
 
-    /// The process ids of all members.
+    /// The process IDs of all members.
     pub(crate) fn pids(&self) -> Vec<u32> {
         self.members.iter().map(Server::pid).collect()
     }
 
-    /// Where clients connect: to `first`, then to the others.
+    /// Returns the client endpoints, starting with that of member `first`.
     pub(crate) fn endpoints(&self, first: usize) -> Vec<Endpoint> {
         let mut endpoints: Vec<_> = self.members.iter().map(Server::endpoint).collect();
         endpoints[..=first].rotate_right(1);
         endpoints
     }
 
-    /// Waits until all members agree on a leader and each answers a linearizable get, which a member that has not
-    /// caught up cannot do. Returns the number of the leader.
+    /// Waits until all members agree on a leader and serve a linearizable get, which requires them to be caught up.
+    /// Returns the leader's index.
     pub(crate) fn wait_until_healthy(&mut self) -> Result<usize> {
-        let patience = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + SERVER_TIMEOUT;
         for member in &mut self.members {
             member.wait_until_serving(None)?;
         }
@@ -164,27 +163,27 @@ impl Cluster {
             if let Some(leader) = self.leader() {
                 return Ok(leader);
             }
-            if Instant::now() > patience {
+            if Instant::now() > deadline {
                 bail!(
-                    "no leader that all members name after {PATIENCE:?}; their last words:\n{}",
-                    self.last_words()
+                    "the members did not agree on a leader within {SERVER_TIMEOUT:?}; last log lines:\n{}",
+                    self.log_tail()
                 );
             }
-            std::thread::sleep(POLL);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
-    /// The number of the leader, if all members name the same one now.
+    /// Returns the leader's index, if all members currently agree on it.
     pub(crate) fn leader(&self) -> Option<usize> {
-        let opinions = self.members.iter().map(|member| {
-            let opinion = async {
-                tokio::time::timeout(STATUS_PATIENCE, opinion(member.endpoint()))
+        let views = self.members.iter().map(|member| {
+            let view = async {
+                tokio::time::timeout(STATUS_TIMEOUT, view(member.endpoint()))
                     .await
-                    .context("no answer")?
+                    .context("no response")?
             };
-            self.runtime.block_on(opinion).ok()
+            self.runtime.block_on(view).ok()
         });
-        agreed(&opinions.collect::<Option<Vec<_>>>()?)
+        agreed_leader(&views.collect::<Option<Vec<_>>>()?)
     }
 }
 
@@ -198,11 +197,11 @@ fn initial_cluster(peers: &[SocketAddr]) -> String {
     members.collect::<Vec<_>>().join(",")
 }
 
-async fn opinion(endpoint: Endpoint) -> Result<Opinion> {
+async fn view(endpoint: Endpoint) -> Result<LeaderView> {
     let method = Method::new(endpoint, "/etcdserverpb.Maintenance/Status")?;
     let mut channel = wire::connect(endpoint).await?;
     let status: StatusResponse = channel.fetch(&method, &StatusRequest::default()).await?;
-    Ok(Opinion {
+    Ok(LeaderView {
         member: status
             .header
             .context("a status without a header")?
@@ -212,40 +211,38 @@ async fn opinion(endpoint: Endpoint) -> Result<Opinion> {
     })
 }
 
-/// The number of the member that all name as the leader in the same term.
-fn agreed(opinions: &[Opinion]) -> Option<usize> {
-    let first = opinions.first()?;
-    let same = |opinion: &Opinion| (opinion.leader, opinion.term) == (first.leader, first.term);
-    if first.leader == 0 || !opinions.iter().all(same) {
+/// Returns the index of the member that all report as the leader for the same term.
+fn agreed_leader(views: &[LeaderView]) -> Option<usize> {
+    let first = views.first()?;
+    let same = |view: &LeaderView| (view.leader, view.term) == (first.leader, first.term);
+    if first.leader == 0 || !views.iter().all(same) {
         return None;
     }
-    opinions
-        .iter()
-        .position(|opinion| opinion.member == first.leader)
+    views.iter().position(|view| view.member == first.leader)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Opinion, agreed, initial_cluster};
+    use super::{LeaderView, agreed_leader, initial_cluster};
 
-    fn opinions(leaders: [(u64, u64); 3]) -> Vec<Opinion> {
+    fn views(leaders: [(u64, u64); 3]) -> Vec<LeaderView> {
         let members = [11, 12, 13].into_iter().zip(leaders);
-        let opinion = |(member, (leader, term))| Opinion {
+        let view = |(member, (leader, term))| LeaderView {
             member,
             leader,
             term,
         };
-        members.map(opinion).collect()
+        members.map(view).collect()
     }
 
     #[test]
     fn all_members_must_agree_on_the_leader_and_the_term() {
-        assert_eq!(agreed(&opinions([(12, 3), (12, 3), (12, 3)])), Some(1));
-        assert_eq!(agreed(&opinions([(12, 3), (12, 3), (13, 3)])), None);
-        assert_eq!(agreed(&opinions([(12, 3), (12, 3), (12, 2)])), None);
-        assert_eq!(agreed(&opinions([(0, 3), (0, 3), (0, 3)])), None);
-        assert_eq!(agreed(&opinions([(14, 3), (14, 3), (14, 3)])), None);
-        assert_eq!(agreed(&[]), None);
+        assert_eq!(agreed_leader(&views([(12, 3), (12, 3), (12, 3)])), Some(1));
+        assert_eq!(agreed_leader(&views([(12, 3), (12, 3), (13, 3)])), None);
+        assert_eq!(agreed_leader(&views([(12, 3), (12, 3), (12, 2)])), None);
+        assert_eq!(agreed_leader(&views([(0, 3), (0, 3), (0, 3)])), None);
+        assert_eq!(agreed_leader(&views([(14, 3), (14, 3), (14, 3)])), None);
+        assert_eq!(agreed_leader(&[]), None);
     }
 
     #[test]

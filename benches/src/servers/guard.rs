@@ -1,7 +1,7 @@
-//! Children that cannot outlive their parent.
+//! Child processes that cannot outlive their parent.
 //!
-//! A child is started as this program, which asks the kernel for a SIGKILL when the parent dies and then
-//! becomes the real program under the same process id. So a child ends even if the parent is killed.
+//! A child starts as this program, sets SIGKILL as its parent-death signal, and then execs the real program. It is
+//! therefore killed even if the parent dies from SIGKILL.
 
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -10,11 +10,11 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 use rustix::process::{Signal, getppid, set_parent_process_death_signal};
 
-/// First word of the command line that means [`become_program`].
+/// The hidden subcommand that runs [`exec_guarded`].
 pub(crate) const COMMAND: &str = "guarded";
 
-/// A command that starts `program` under guard. The guard watches the *thread* that spawns it: spawn from one
-/// that lives as long as the child is needed.
+/// Builds a command that runs `program` with a parent-death signal. The signal fires when the spawning *thread* exits,
+/// so spawn from a thread that outlives the child.
 pub(crate) fn command(program: &Path) -> Result<Command> {
     let mut command = Command::new(std::env::current_exe().context("finding this program")?);
     command
@@ -24,16 +24,16 @@ pub(crate) fn command(program: &Path) -> Result<Command> {
     Ok(command)
 }
 
-/// The child's side: parent's id, program and its arguments.
-pub(crate) fn become_program(words: &[String]) -> Result<()> {
-    let [parent, program, arguments @ ..] = words else {
+/// Runs in the child. `args` holds the parent's process ID, the program, and its arguments.
+pub(crate) fn exec_guarded(args: &[String]) -> Result<()> {
+    let [parent, program, arguments @ ..] = args else {
         bail!("{COMMAND} is for internal use")
     };
     set_parent_process_death_signal(Some(Signal::KILL)).context("setting the death signal")?;
     // The parent may have died before the signal was set.
-    let found = getppid().map(|pid| pid.as_raw_nonzero().get().to_string());
-    if found.as_ref() != Some(parent) {
-        bail!("the parent is gone");
+    let actual = getppid().map(|pid| pid.as_raw_nonzero().get().to_string());
+    if actual.as_ref() != Some(parent) {
+        bail!("the parent has exited");
     }
     let error = Command::new(program).args(arguments).exec();
     Err(error).with_context(|| format!("starting {program}"))

@@ -1,8 +1,8 @@
-//! The servers that are measured: which ones, where their data goes, and on what machine.
+//! Starts local servers and clusters to benchmark, and manages their data directories.
 
 mod certificates;
 mod cluster;
-mod conditions;
+mod environment;
 pub(crate) mod guard;
 pub(crate) mod program;
 mod server;
@@ -13,18 +13,17 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+pub(crate) use certificates::Certificates;
+pub(crate) use cluster::{Cluster, MEMBERS, member_count};
+pub(crate) use environment::Environment;
+pub(crate) use program::ChildProcess;
 use rustix::process::{Pid, test_kill_process};
+pub(crate) use server::{SERVER_TIMEOUT, Server, ServerKind, free_addresses};
 
-use crate::cli::{SERVERS_HEADING, reject_if};
+use crate::args::{SERVERS_HEADING, reject_if};
 use crate::console::note;
 use crate::stop;
 use crate::wire::Endpoint;
-
-pub(crate) use certificates::Certificates;
-pub(crate) use cluster::{Cluster, MEMBERS, member_count};
-pub(crate) use conditions::Conditions;
-pub(crate) use program::Program;
-pub(crate) use server::{Kind, PATIENCE, Server, free_addresses};
 
 /// Options of every subcommand that starts servers.
 #[derive(clap::Args, Clone, Default, PartialEq)]
@@ -52,73 +51,73 @@ impl ServerArgs {
 /// Options of subcommands that compare Holdfast with etcd.
 #[derive(clap::Args, Default, PartialEq)]
 #[command(next_help_heading = SERVERS_HEADING)]
-pub(crate) struct SidesArgs {
+pub(crate) struct LocalServersArgs {
     /// The servers to measure (default: holdfast,etcd)
     #[arg(long, value_delimiter = ',')]
-    servers: Vec<Kind>,
+    servers: Vec<ServerKind>,
     #[command(flatten)]
     pub(crate) server: ServerArgs,
 }
 
-/// A server that can be started, alone or as the members of a cluster.
+/// How to start a server, standalone or as a cluster member.
 #[derive(Clone)]
-pub(crate) struct Side {
-    pub(crate) kind: Kind,
+pub(crate) struct ServerSpec {
+    pub(crate) kind: ServerKind,
     pub(crate) binary: PathBuf,
-    /// If set, clients use TLS and show a certificate. Members of a cluster speak without TLS to each other.
+    /// If set, clients use mutual TLS. Peer traffic is always plaintext.
     certificates: Option<Certificates>,
 }
 
-/// What can be started of a side: a server or a cluster.
+/// A server or cluster that can be started from a [`ServerSpec`].
 pub(crate) trait Start: Sized {
-    /// Starts it on fresh data in `folder`, with more flags, and waits until it serves.
-    fn start(side: &Side, folder: &Path, flags: &[String]) -> Result<Self>;
+    /// Starts it on fresh data in `dir` with additional flags, and waits until it is ready.
+    fn start(spec: &ServerSpec, dir: &Path, flags: &[String]) -> Result<Self>;
 
-    /// What it said last.
-    fn last_words(&self) -> String;
+    /// Returns its last log lines.
+    fn log_tail(&self) -> String;
 }
 
-impl Side {
-    /// A side without TLS.
-    pub(crate) fn new(kind: Kind, args: &ServerArgs) -> Result<Side> {
-        Ok(Side {
+impl ServerSpec {
+    /// Creates a spec without TLS.
+    pub(crate) fn new(kind: ServerKind, args: &ServerArgs) -> Result<ServerSpec> {
+        Ok(ServerSpec {
             kind,
             binary: kind.binary(args)?,
             certificates: None,
         })
     }
 
-    /// The same with TLS.
-    pub(crate) fn with_tls(&self, certificates: &Certificates) -> Side {
-        Side {
+    /// Returns a copy that uses mutual TLS.
+    pub(crate) fn with_tls(&self, certificates: &Certificates) -> ServerSpec {
+        ServerSpec {
             certificates: Some(certificates.clone()),
             ..self.clone()
         }
     }
 
-    /// Starts a server or a cluster on fresh data in `folder`, with more flags, for as long as `work` uses it, and removes
-    /// the data. An error shows what it said last.
+    /// Starts a server or cluster on fresh data in `dir`, runs `body`, then stops it and removes the data. Errors
+    /// include its last log lines.
     pub(crate) fn run<S: Start, T>(
         &self,
-        folder: &Path,
+        dir: &Path,
         flags: &[String],
-        work: impl FnOnce(&mut S) -> Result<T>,
+        body: impl FnOnce(&mut S) -> Result<T>,
     ) -> Result<T> {
-        let mut started = S::start(self, folder, flags)?;
-        let done = work(&mut started);
+        let mut started = S::start(self, dir, flags)?;
+        let done = body(&mut started);
         let done = done.with_context(|| {
             format!(
-                "the last words of {}:\n{}",
+                "last log lines of {}:\n{}",
                 self.kind.name(),
-                started.last_words()
+                started.log_tail()
             )
         })?;
         drop(started);
-        fs::remove_dir_all(folder).with_context(|| format!("removing {}", folder.display()))?;
+        fs::remove_dir_all(dir).with_context(|| format!("removing {}", dir.display()))?;
         Ok(done)
     }
 
-    /// The port for clients at an address.
+    /// Returns the client endpoint for `address`.
     fn endpoint(&self, address: SocketAddr) -> Endpoint {
         match &self.certificates {
             Some(certificates) => certificates.endpoint(address),
@@ -127,55 +126,60 @@ impl Side {
     }
 }
 
-/// What every side-by-side run begins with.
-pub(crate) struct Sides {
-    pub(crate) servers: Vec<Side>,
+/// The local servers that a scenario compares, with their directory and environment.
+pub(crate) struct LocalServers {
+    pub(crate) servers: Vec<ServerSpec>,
     /// Removed when dropped, and on signals.
-    pub(crate) folder: Folder,
-    pub(crate) conditions: Conditions,
+    pub(crate) dir: RunDir,
+    pub(crate) environment: Environment,
 }
 
-impl Sides {
-    /// Those of `kinds` that `--servers` names, or all of them.
-    pub(crate) fn of(args: &SidesArgs, kinds: &[Kind], has_tls: bool) -> Result<Sides> {
-        let is_selected = |kind: &Kind| args.servers.is_empty() || args.servers.contains(kind);
-        args.server.check(is_selected(&Kind::Holdfast))?;
+impl LocalServers {
+    /// Prepares those of `kinds` that `--servers` selects, or all by default.
+    pub(crate) fn new(
+        args: &LocalServersArgs,
+        kinds: &[ServerKind],
+        has_tls: bool,
+    ) -> Result<LocalServers> {
+        let is_selected =
+            |kind: &ServerKind| args.servers.is_empty() || args.servers.contains(kind);
+        args.server.check(is_selected(&ServerKind::Holdfast))?;
         let mut servers = Vec::new();
         for kind in kinds.iter().copied().filter(is_selected) {
-            servers.push(Side::new(kind, &args.server)?);
+            servers.push(ServerSpec::new(kind, &args.server)?);
         }
-        let folder = Folder::of(&args.server)?;
-        let mut conditions = Conditions::now(&folder.path, servers.iter().map(|side| &side.binary));
+        let dir = RunDir::new(&args.server)?;
+        let mut environment = Environment::now(&dir.path, servers.iter().map(|spec| &spec.binary));
         if has_tls {
-            let certificates = Certificates::make(&folder.path)?;
+            let certificates = Certificates::generate(&dir.path)?;
             servers = servers
                 .iter()
-                .map(|side| side.with_tls(&certificates))
+                .map(|spec| spec.with_tls(&certificates))
                 .collect();
-            conditions.has_tls = true;
+            environment.has_tls = true;
         }
-        if conditions.file_system == "tmpfs" {
+        if environment.file_system == "tmpfs" {
             note!(
-                "holdfast-bench: {} is in memory, so syncs cost nothing; --data-dir names another",
-                folder.path.display()
+                "holdfast-bench: {} is on tmpfs, so fsync is free; choose another directory with --data-dir",
+                dir.path.display()
             );
         }
-        Ok(Sides {
+        Ok(LocalServers {
             servers,
-            folder,
-            conditions,
+            dir,
+            environment,
         })
     }
 }
 
-/// A folder of this process for data and logs, removed when dropped.
-pub(crate) struct Folder {
+/// A per-process directory for data and logs. Removed when dropped.
+pub(crate) struct RunDir {
     pub(crate) path: PathBuf,
 }
 
-impl Folder {
-    /// A new folder in the one that `--data-dir` names. Also removes what a process that was killed has left there.
-    pub(crate) fn of(args: &ServerArgs) -> Result<Folder> {
+impl RunDir {
+    /// Creates the directory under `--data-dir`, and removes directories that killed processes left there.
+    pub(crate) fn new(args: &ServerArgs) -> Result<RunDir> {
         let parent = args
             .data_dir
             .as_deref()
@@ -199,22 +203,22 @@ impl Folder {
             .join(format!("run-{}", std::process::id()));
         fs::create_dir_all(&path)?;
         remove_on_signals(path.clone())?;
-        Ok(Folder { path })
+        Ok(RunDir { path })
     }
 }
 
-impl Drop for Folder {
+impl Drop for RunDir {
     fn drop(&mut self) {
-        // If this fails, the next comparison tries again.
+        // If this fails, the next run cleans up.
         let _ = fs::remove_dir_all(&self.path);
     }
 }
 
-/// On Ctrl-C or SIGTERM, removes the data before this process ends. The kernel ends the server with it.
-fn remove_on_signals(folder: PathBuf) -> Result<()> {
+/// Removes `dir` and exits on Ctrl-C or SIGTERM. The parent-death signal then kills the servers.
+fn remove_on_signals(dir: PathBuf) -> Result<()> {
     stop::on_signals(move || {
-        // The server may still write: what it leaves, the next comparison removes.
-        let _ = fs::remove_dir_all(&folder);
+        // The server may still be writing. The next run removes any leftovers.
+        let _ = fs::remove_dir_all(&dir);
         note!("holdfast-bench: interrupted");
         std::process::exit(130);
     })

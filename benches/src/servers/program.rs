@@ -1,4 +1,4 @@
-//! Programs that run only as long as they are needed, and write a log.
+//! Child processes that log to a file and are killed when dropped.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -9,8 +9,8 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::servers::guard;
 
-/// Variables that begin so configure servers and their clients. They would affect only one of those that are compared.
-const SETTINGS: [&str; 7] = [
+/// Prefixes of environment variables that configure servers and clients. They would bias a comparison.
+const CONFIG_ENV_PREFIXES: [&str; 7] = [
     "ETCD",
     "HOLDFAST",
     "KUBE",
@@ -20,28 +20,31 @@ const SETTINGS: [&str; 7] = [
     "GODEBUG",
 ];
 
-/// A program that runs; killed when dropped.
-pub(crate) struct Program {
+/// A running child process. Killed when dropped.
+pub(crate) struct ChildProcess {
     pub(crate) name: String,
     child: Child,
     log: PathBuf,
 }
 
-/// A command that starts `program` under guard, and without settings from the environment.
+/// Builds a guarded command for `program`, with configuration variables removed from its environment.
 pub(crate) fn command(program: &Path) -> Result<Command> {
     let mut command = guard::command(program)?;
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();
-        if SETTINGS.iter().any(|setting| text.starts_with(setting)) {
+        if CONFIG_ENV_PREFIXES
+            .iter()
+            .any(|prefix| text.starts_with(prefix))
+        {
             command.env_remove(&name);
         }
     }
     Ok(command)
 }
 
-impl Program {
-    /// Starts a command, and adds what it says to a log.
-    pub(crate) fn start(name: &str, mut command: Command, log: PathBuf) -> Result<Program> {
+impl ChildProcess {
+    /// Spawns a command, and appends its output to `log`.
+    pub(crate) fn start(name: &str, mut command: Command, log: PathBuf) -> Result<ChildProcess> {
         let file = File::options().create(true).append(true).open(&log);
         let file = file.with_context(|| format!("opening {}", log.display()))?;
         command
@@ -49,7 +52,7 @@ impl Program {
             .stdout(file.try_clone()?)
             .stderr(file);
         let child = command.spawn();
-        Ok(Program {
+        Ok(ChildProcess {
             name: name.to_owned(),
             child: child.with_context(|| format!("starting {name}"))?,
             log,
@@ -66,25 +69,25 @@ impl Program {
         kill_process(pid, signal).with_context(|| format!("signalling {}", self.name))
     }
 
-    /// How it has ended, if it has.
-    pub(crate) fn ended(&mut self) -> Result<Option<ExitStatus>> {
+    /// Returns the exit status if the process has exited.
+    pub(crate) fn exit_status(&mut self) -> Result<Option<ExitStatus>> {
         Ok(self.child.try_wait()?)
     }
 
-    /// Fails if it has ended.
+    /// Fails if the process has exited.
     pub(crate) fn check(&mut self) -> Result<()> {
-        let Some(status) = self.ended()? else {
+        let Some(status) = self.exit_status()? else {
             return Ok(());
         };
-        let words = self.last_words();
+        let tail = self.log_tail();
         bail!(
-            "{} ended with {status}; its last words:\n{words}",
+            "{} exited with {status}; last log lines:\n{tail}",
             self.name
         )
     }
 
-    /// The last lines of its log.
-    pub(crate) fn last_words(&self) -> String {
+    /// Returns the last lines of its log.
+    pub(crate) fn log_tail(&self) -> String {
         let log = fs::read(&self.log).unwrap_or_default();
         let log = String::from_utf8_lossy(&log);
         let lines: Vec<_> = log.lines().rev().take(10).collect();
@@ -92,9 +95,9 @@ impl Program {
     }
 }
 
-impl Drop for Program {
+impl Drop for ChildProcess {
     fn drop(&mut self) {
-        // Its data is thrown away, so there is nothing to end cleanly. Errors mean that it has ended.
+        // Its data is discarded, so it needs no clean shutdown. Errors mean that it has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

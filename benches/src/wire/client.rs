@@ -10,17 +10,17 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use crate::wire::Endpoint;
-use crate::wire::pieces::Pieces;
-use crate::wire::scan::{Answer, OnEvent, Scanner};
+use crate::wire::buffered::Buffered;
+use crate::wire::scan::{OnEvent, ResponseSummary, Scanner};
 
-// As Kubernetes and etcdctl use it, grpc-go keeps the default frame size. Its windows grow with the measured bandwidth;
-// these are as large as the grown ones, so that a list never waits for the client.
+// grpc-go, as Kubernetes and etcdctl use it, keeps the default frame size and grows its windows with the measured
+// bandwidth. These windows match the grown ones, so that flow control never throttles a list.
 const FRAME_BYTES: u32 = 16 * 1024;
-/// Bytes that a stream may be ahead of its reader.
+/// The default flow-control window of a stream.
 pub(crate) const STREAM_WINDOW: u32 = 4 * 1024 * 1024;
 const CONNECTION_WINDOW: u32 = 16 * 1024 * 1024;
 
-// Names that are parsed once, and not with every answer.
+// Static, to avoid parsing the names for each response.
 static STATUS: HeaderName = HeaderName::from_static("grpc-status");
 static MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 
@@ -30,14 +30,14 @@ pub(crate) struct Channel {
     sender: SendRequest<Bytes>,
 }
 
-/// The head of the requests of one RPC, made once.
+/// The prebuilt request headers of one RPC.
 #[derive(Clone)]
 pub(crate) struct Method {
     head: Request<()>,
 }
 
 impl Method {
-    /// `path` is `/package.Service/Method`. All members get the same authority: no server looks at it.
+    /// `path` is `/package.Service/Method`. The same `:authority` is sent to all members, because servers ignore it.
     pub(crate) fn new(endpoint: Endpoint, path: &str) -> Result<Method> {
         let mut head = Request::post(endpoint.url() + path)
             .header("content-type", "application/grpc")
@@ -51,12 +51,12 @@ impl Method {
     }
 }
 
-/// Connects, and drives the connection on the current runtime until all its clones are gone.
+/// Connects, and drives the connection on the current runtime until all clones of the channel are dropped.
 pub(crate) async fn connect(endpoint: Endpoint) -> Result<Channel> {
     connect_with(endpoint, STREAM_WINDOW).await
 }
 
-/// Like [`connect`], with another window for each stream.
+/// Like [`connect`], with a custom stream window.
 pub(crate) async fn connect_with(endpoint: Endpoint, stream_window: u32) -> Result<Channel> {
     let address = endpoint.address;
     let socket = TcpStream::connect(address)
@@ -68,12 +68,12 @@ pub(crate) async fn connect_with(endpoint: Endpoint, stream_window: u32) -> Resu
     };
     let tls = TlsConnector::from(tls.clone());
     let stream = tls.connect(endpoint.server_name()?, socket).await;
-    // Its state takes more than a kilobyte, which would be moved several times.
+    // The TLS state exceeds a kilobyte, so box it to avoid moving it several times.
     let stream = Box::new(stream.context("TLS handshake")?);
     open(stream, stream_window).await
 }
 
-/// Speaks HTTP/2 on a connection.
+/// Performs the HTTP/2 handshake on a connection.
 pub(super) async fn open<S>(stream: S, stream_window: u32) -> Result<Channel>
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
@@ -83,86 +83,90 @@ where
         .max_frame_size(FRAME_BYTES)
         .initial_window_size(stream_window)
         .initial_connection_window_size(CONNECTION_WINDOW)
-        .handshake(Pieces::of(stream))
+        .handshake(Buffered::new(stream))
         .await
         .context("HTTP/2 handshake")?;
-    // An error of the connection also reaches every call on it, and is reported there.
+    // Connection errors also reach every call on the connection, and are reported there.
     tokio::spawn(connection);
     Ok(Channel { sender })
 }
 
 impl Channel {
-    /// One unary call.
-    pub(crate) async fn call(&mut self, method: &Method, request: Bytes) -> Result<Answer> {
+    /// Makes a unary call.
+    pub(crate) async fn call(
+        &mut self,
+        method: &Method,
+        request: Bytes,
+    ) -> Result<ResponseSummary> {
         let (response, mut body) = self.begin(method.head.clone(), false).await?;
         body.send_data(request, true).context("sending a request")?;
-        let mut answers = Answers::open(response).await?;
+        let mut responses = ResponseStream::open(response).await?;
         let mut found = None;
-        while answers
-            .receive(None, |answer| note(&mut found, answer))
+        while responses
+            .receive(None, |response| store_once(&mut found, response))
             .await?
         {}
-        found.context("an answer without a message")
+        found.context("a response without a message")
     }
 
-    /// One call with many answers; `take` gets the bytes as they come, frames and all.
+    /// Makes a server-streaming call, and passes the raw response bytes, including gRPC framing, to `on_chunk`.
     pub(crate) async fn download(
         &mut self,
         method: &Method,
         request: Bytes,
-        mut take: impl FnMut(&[u8]) -> Result<()>,
+        mut on_chunk: impl FnMut(&[u8]) -> Result<()>,
     ) -> Result<()> {
         let (response, mut body) = self.begin(method.head.clone(), false).await?;
         body.send_data(request, true).context("sending a request")?;
-        let mut answers = Answers::open(response).await?;
-        while let Some(data) = answers.body.data().await {
-            let data = data.context("receiving an answer")?;
-            take(&data)?;
-            let flow = answers.body.flow_control();
+        let mut responses = ResponseStream::open(response).await?;
+        while let Some(data) = responses.body.data().await {
+            let data = data.context("receiving a response")?;
+            on_chunk(&data)?;
+            let flow = responses.body.flow_control();
             flow.release_capacity(data.len())
                 .context("releasing window")?;
         }
-        let trailers = answers.body.trailers().await;
+        let trailers = responses.body.trailers().await;
         let trailers = trailers.context("receiving trailers")?;
-        check_status(&trailers.context("an answer without a status")?)
+        check_status(&trailers.context("a response without a status")?)
     }
 
-    /// Opens a stream that stays open for requests.
+    /// Opens a bidirectional stream.
     pub(crate) async fn stream(&mut self, method: &Method, first: Bytes) -> Result<Stream> {
         let (response, mut body) = self.begin(method.head.clone(), false).await?;
         body.send_data(first, false).context("sending a request")?;
         Ok(Stream {
             body,
-            answers: Answers::open(response).await?,
+            responses: ResponseStream::open(response).await?,
         })
     }
 
-    /// Sends the head of a request as soon as the connection has room for one more; `is_whole` if nothing follows.
+    /// Sends the request headers once the connection has capacity for another stream.
     pub(super) async fn begin(
         &mut self,
         head: Request<()>,
-        is_whole: bool,
+        end_of_stream: bool,
     ) -> Result<(ResponseFuture, SendStream<Bytes>)> {
         std::future::poll_fn(|context| self.sender.poll_ready(context))
             .await
             .context("waiting for the connection")?;
         self.sender
-            .send_request(head, is_whole)
+            .send_request(head, end_of_stream)
             .context("sending a request head")
     }
 }
 
-fn note(found: &mut Option<Answer>, answer: &Answer) -> Result<()> {
-    if found.replace(*answer).is_some() {
-        bail!("more than one message in a unary answer");
+fn store_once(found: &mut Option<ResponseSummary>, response: &ResponseSummary) -> Result<()> {
+    if found.replace(*response).is_some() {
+        bail!("more than one message in a unary response");
     }
     Ok(())
 }
 
-/// A stream with requests in one direction and any number of answers in the other.
+/// A bidirectional gRPC stream.
 pub(crate) struct Stream {
     body: SendStream<Bytes>,
-    answers: Answers,
+    responses: ResponseStream,
 }
 
 impl Stream {
@@ -173,34 +177,34 @@ impl Stream {
             .context("sending on a stream")
     }
 
-    /// Waits for bytes and calls `done` for each message that they complete, and `on_event` for each event of a watch
-    /// before; false after the last one. Nothing is lost if the call is dropped while it waits.
+    /// Receives one chunk. Calls `on_event` for each watch event and `on_message` for each message that the chunk
+    /// completes. Returns `false` at the end of the stream. Cancel safe.
     pub(crate) async fn receive(
         &mut self,
         on_event: Option<OnEvent<'_>>,
-        done: impl FnMut(&Answer) -> Result<()>,
+        on_message: impl FnMut(&ResponseSummary) -> Result<()>,
     ) -> Result<bool> {
-        self.answers.receive(on_event, done).await
+        self.responses.receive(on_event, on_message).await
     }
 }
 
 /// The receiving half of a call.
-struct Answers {
+struct ResponseStream {
     body: RecvStream,
     scanner: Scanner,
 }
 
-impl Answers {
-    async fn open(response: ResponseFuture) -> Result<Answers> {
-        let response = response.await.context("waiting for an answer")?;
+impl ResponseStream {
+    async fn open(response: ResponseFuture) -> Result<ResponseStream> {
+        let response = response.await.context("waiting for a response")?;
         if response.status() != StatusCode::OK {
             bail!("HTTP status {}", response.status());
         }
-        // An error may come as headers alone.
+        // An error may arrive as a trailers-only response.
         if response.headers().contains_key(&STATUS) {
             check_status(response.headers())?;
         }
-        Ok(Answers {
+        Ok(ResponseStream {
             body: response.into_body(),
             scanner: Scanner::new(),
         })
@@ -209,11 +213,11 @@ impl Answers {
     async fn receive(
         &mut self,
         on_event: Option<OnEvent<'_>>,
-        done: impl FnMut(&Answer) -> Result<()>,
+        on_message: impl FnMut(&ResponseSummary) -> Result<()>,
     ) -> Result<bool> {
         if let Some(data) = self.body.data().await {
-            let data = data.context("receiving an answer")?;
-            self.scanner.feed(&data, on_event, done)?;
+            let data = data.context("receiving a response")?;
+            self.scanner.feed(&data, on_event, on_message)?;
             self.body
                 .flow_control()
                 .release_capacity(data.len())
@@ -221,9 +225,9 @@ impl Answers {
             return Ok(true);
         }
         let trailers = self.body.trailers().await.context("receiving trailers")?;
-        check_status(&trailers.context("an answer without a status")?)?;
+        check_status(&trailers.context("a response without a status")?)?;
         if !self.scanner.is_between_messages() {
-            bail!("an answer ends in the middle of a message");
+            bail!("a response ends in the middle of a message");
         }
         Ok(false)
     }

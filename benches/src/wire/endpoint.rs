@@ -1,4 +1,4 @@
-//! Where clients connect, and what they show there.
+//! A server address and the credentials for it.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -7,21 +7,21 @@ use anyhow::{Context, Result};
 use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
 
-/// A port, and how clients use it. Every connection and method gets a copy, so what it refers to stays until this
-/// process ends: a run has few of them.
+/// An address with its TLS configuration and token. It is `Copy` because every connection and method needs one, so the
+/// referenced data is leaked. A run has only a few endpoints.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Endpoint {
     pub(crate) address: SocketAddr,
-    /// The name under which the address was found, if it was not given as a number.
+    /// The host name, unless the address was given as an IP address.
     pub(crate) host: Option<&'static str>,
-    /// If the port speaks TLS: what a client accepts and shows.
+    /// The client TLS configuration, if the endpoint uses TLS.
     pub(crate) tls: Option<&'static Arc<ClientConfig>>,
-    /// If rights are enforced: the token of a user.
+    /// The auth token, if authentication is enabled.
     pub(crate) token: Option<&'static str>,
 }
 
 impl Endpoint {
-    /// The address with its scheme.
+    /// Returns the URL.
     pub(crate) fn url(&self) -> String {
         let scheme = if self.tls.is_some() { "https" } else { "http" };
         match self.host {
@@ -30,10 +30,12 @@ impl Endpoint {
         }
     }
 
-    /// The name that the server's certificate must have.
+    /// Returns the name to verify the server's certificate against.
     pub(super) fn server_name(&self) -> Result<ServerName<'static>> {
         match self.host {
-            Some(host) => ServerName::try_from(host).with_context(|| format!("the name {host}")),
+            Some(host) => {
+                ServerName::try_from(host).with_context(|| format!("invalid server name {host}"))
+            }
             None => Ok(self.address.ip().into()),
         }
     }

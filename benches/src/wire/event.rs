@@ -1,24 +1,24 @@
-//! One event of a watch, as far as a run looks into it.
+//! Lazily decodes the fields of a watch event that the benchmarks need.
 
 use anyhow::{Result, bail};
 
 use crate::wire::fields::{Content, Fields};
 
-/// Number of `Event.kv`, of `KeyValue.mod_revision` and of `KeyValue.value`.
+/// The field numbers of `Event.kv`, `KeyValue.mod_revision` and `KeyValue.value`.
 const KV: u64 = 2;
 const MOD_REVISION: u64 = 3;
 const VALUE: u64 = 5;
-/// Bytes of a stamp.
+/// Size of the timestamp at the start of a value.
 const STAMP_BYTES: usize = 8;
 
-/// A put as a watcher sees it: the encoded `KeyValue`, of which only what is asked for is read.
+/// The encoded `KeyValue` of a put event. Fields are decoded on demand.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Event<'a>(&'a [u8]);
 
 impl<'a> Event<'a> {
-    /// Reads an encoded event.
-    pub(super) fn read(bytes: &'a [u8]) -> Result<Event<'a>> {
-        let mut fields = Fields::of(bytes);
+    /// Extracts the `KeyValue` from an encoded event.
+    pub(super) fn parse(bytes: &'a [u8]) -> Result<Event<'a>> {
+        let mut fields = Fields::new(bytes);
         while let Some(field) = fields.next()? {
             if let (KV, Content::Bytes(kv)) = field {
                 return Ok(Event(kv));
@@ -27,9 +27,9 @@ impl<'a> Event<'a> {
         Ok(Event::default())
     }
 
-    /// Its revision.
+    /// Returns the mod revision.
     pub(crate) fn revision(&self) -> Result<u64> {
-        let mut fields = Fields::of(self.0);
+        let mut fields = Fields::new(self.0);
         while let Some(field) = fields.next()? {
             if let (MOD_REVISION, Content::Number(revision)) = field {
                 return Ok(revision);
@@ -38,9 +38,9 @@ impl<'a> Event<'a> {
         bail!("an event without a revision")
     }
 
-    /// The number that [`stamp`] wrote into the value; none if the value is too short.
+    /// Returns the timestamp that [`stamp`] wrote, or `None` if the value is too short.
     pub(crate) fn stamp(&self) -> Option<u64> {
-        let mut fields = Fields::of(self.0);
+        let mut fields = Fields::new(self.0);
         while let Ok(Some(field)) = fields.next() {
             if let (VALUE, Content::Bytes(value)) = field {
                 return value.first_chunk().copied().map(u64::from_le_bytes);
@@ -50,7 +50,7 @@ impl<'a> Event<'a> {
     }
 }
 
-/// Writes a number to the front of a value, if there is room.
+/// Writes a timestamp to the start of a value, if it fits.
 pub(super) fn stamp(value: &mut [u8], number: u64) {
     if let Some(front) = value.first_chunk_mut::<STAMP_BYTES>() {
         *front = number.to_le_bytes();
@@ -85,7 +85,7 @@ mod tests {
             ..mvccpb::Event::default()
         };
         let bytes = event.encode_to_vec();
-        let event = Event::read(&bytes).unwrap();
+        let event = Event::parse(&bytes).unwrap();
         assert_eq!(
             (event.revision().unwrap(), event.stamp()),
             (300, Some(1 << 40))

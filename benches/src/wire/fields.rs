@@ -1,8 +1,8 @@
-//! The fields of an encoded message that lies in one piece, one after the other.
+//! Iterates over the fields of a contiguous protobuf message.
 
 use anyhow::{Context, Result, bail};
 
-/// What is left of a message.
+/// The unread part of a message.
 pub(super) struct Fields<'a>(&'a [u8]);
 
 /// The content of a field.
@@ -13,12 +13,11 @@ pub(super) enum Content<'a> {
 }
 
 impl<'a> Fields<'a> {
-    /// Begins with the first field.
-    pub(super) fn of(message: &'a [u8]) -> Fields<'a> {
+    pub(super) fn new(message: &'a [u8]) -> Fields<'a> {
         Fields(message)
     }
 
-    /// Number and content of the next field; none after the last one.
+    /// Returns the number and content of the next field, or `None` at the end.
     pub(super) fn next(&mut self) -> Result<Option<(u64, Content<'a>)>> {
         if self.0.is_empty() {
             return Ok(None);
@@ -40,20 +39,20 @@ impl<'a> Fields<'a> {
 
     fn number(&mut self) -> Result<u64> {
         let (mut value, mut shift) = (0, 0);
-        for (place, byte) in self.0.iter().enumerate() {
+        for (offset, byte) in self.0.iter().enumerate() {
             if varint(&mut value, &mut shift, *byte)? {
-                self.0 = &self.0[place + 1..];
+                self.0 = &self.0[offset + 1..];
                 return Ok(value);
             }
         }
-        bail!("a message ends in the middle of a number")
+        bail!("a message ends in the middle of a varint")
     }
 }
 
-/// Adds one byte to a number; true if it was the last one.
+/// Feeds one byte to a varint, and returns whether it was the last.
 pub(super) fn varint(value: &mut u64, shift: &mut u32, byte: u8) -> Result<bool> {
     if *shift > 63 {
-        bail!("a number of more than ten bytes");
+        bail!("a varint of more than ten bytes");
     }
     *value |= u64::from(byte & 0x7f) << *shift;
     *shift += 7;
@@ -66,14 +65,14 @@ mod tests {
 
     #[test]
     fn truncated_fields_are_errors() {
-        let fields = |bytes: &'static [u8]| Fields::of(bytes).next().map_err(|e| e.to_string());
+        let fields = |bytes: &'static [u8]| Fields::new(bytes).next().map_err(|e| e.to_string());
         assert_eq!(
             fields(&[0x08, 0x81, 1]),
             Ok(Some((1, Content::Number(129))))
         );
         assert_eq!(fields(&[0x12, 1, 7]), Ok(Some((2, Content::Bytes(&[7])))));
         assert_eq!(fields(&[]), Ok(None));
-        assert!(fields(&[0x08]).unwrap_err().contains("middle of a number"));
+        assert!(fields(&[0x08]).unwrap_err().contains("middle of a varint"));
         assert!(
             fields(&[0x12, 2, 7])
                 .unwrap_err()

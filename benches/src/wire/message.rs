@@ -1,4 +1,4 @@
-//! Whole messages, encoded and decoded: for calls that are not measured.
+//! Full protobuf encoding and decoding, for calls that are not measured.
 
 use anyhow::{Context, Result, ensure};
 use bytes::{Buf as _, Bytes, BytesMut};
@@ -7,25 +7,28 @@ use prost::Message;
 use crate::wire::{Channel, Method};
 
 impl Channel {
-    /// One unary call, with every field of its answer.
+    /// Makes a unary call and decodes the full response.
     pub(crate) async fn fetch<T: Message + Default>(
         &mut self,
         method: &Method,
         request: &impl Message,
     ) -> Result<T> {
         let mut bytes = BytesMut::new();
-        let take = |piece: &[u8]| {
-            bytes.extend_from_slice(piece);
+        let on_chunk = |chunk: &[u8]| {
+            bytes.extend_from_slice(chunk);
             Ok(())
         };
-        self.download(method, framed(request), take).await?;
-        let message = take_message(&mut bytes).context("an answer without a message")?;
-        ensure!(bytes.is_empty(), "more than one message in a unary answer");
-        T::decode(message).context("decoding an answer")
+        self.download(method, framed(request), on_chunk).await?;
+        let message = take_message(&mut bytes).context("a response without a message")?;
+        ensure!(
+            bytes.is_empty(),
+            "more than one message in a unary response"
+        );
+        T::decode(message).context("decoding a response")
     }
 }
 
-/// Takes the first whole message out of the bytes so far.
+/// Removes and returns the first gRPC message in `bytes`, if it is complete.
 pub(crate) fn take_message(bytes: &mut BytesMut) -> Option<Bytes> {
     let prefix: [u8; 5] = bytes.get(..5)?.try_into().ok()?;
     let length = u32::from_be_bytes([prefix[1], prefix[2], prefix[3], prefix[4]]) as usize;
@@ -36,7 +39,7 @@ pub(crate) fn take_message(bytes: &mut BytesMut) -> Option<Bytes> {
     Some(bytes.split_to(length).freeze())
 }
 
-/// A request as gRPC sends it.
+/// Encodes a message with the gRPC length prefix.
 pub(crate) fn framed(message: &impl Message) -> Bytes {
     let body = message.encode_to_vec();
     let length = u32::try_from(body.len()).expect("a request is far below 4 GiB");

@@ -1,4 +1,4 @@
-//! Requests encoded once; only key, value and revision are written anew for each call.
+//! Request templates that are encoded once. Each call only overwrites the key, value and revision.
 
 use bytes::{Bytes, BytesMut};
 use holdfast_proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -16,15 +16,15 @@ use crate::wire::{event, framed};
 /// Every key is a prefix and this many decimal digits.
 pub(crate) const KEY_DIGITS: usize = 10;
 
-// Placeholders in a template, which each call overwrites. Nothing else in a template looks like these.
+// Placeholders that each call overwrites. These byte patterns occur nowhere else in a template.
 const KEY: [u8; KEY_DIGITS] = *b"##########";
 const VALUE_BYTE: u8 = 0xa5;
-/// Takes five bytes as a varint. All revisions are written as five bytes (padded, which protobuf allows), so
-/// that the lengths around them are fixed; 2^35 revisions are more than any run makes.
+/// Encodes to a five-byte varint. All revisions are padded to five bytes, which protobuf allows, so that the enclosing
+/// lengths stay fixed. No run reaches 2^35 revisions.
 const REVISION: i64 = 0x5_5aa5_5aa5;
 const REVISION_BYTES: usize = 5;
 
-/// An encoded gRPC message with places that are filled in per call.
+/// An encoded gRPC message, with the offsets of the placeholders that each call fills in.
 #[derive(Clone)]
 pub(crate) struct Request {
     template: Bytes,
@@ -41,13 +41,13 @@ impl Request {
         Request::from_message(&put(prefix, value_size), value_size)
     }
 
-    /// Kubernetes' update: put if the key has the expected modification revision, else get it.
+    /// Kubernetes' update: puts the key if it has the expected mod revision, and otherwise gets it.
     pub(crate) fn update(prefix: &str, value_size: usize) -> Request {
         Request::put_if(prefix, value_size, CompareResult::Equal, REVISION)
     }
 
-    /// The same at any revision, so that many clients can write the same keys. It costs a server as much.
-    pub(crate) fn change(prefix: &str, value_size: usize) -> Request {
+    /// Like [`Self::update`], but matches any revision, so that clients can share keys. The server cost is the same.
+    pub(crate) fn unconditional_update(prefix: &str, value_size: usize) -> Request {
         Request::put_if(prefix, value_size, CompareResult::Greater, -1)
     }
 
@@ -96,7 +96,7 @@ impl Request {
         Request::from_message(&list, 0)
     }
 
-    /// The next page as Kubernetes asks for it: from behind the last key seen, at the revision of the first page.
+    /// Lists the next page like Kubernetes: after the last key seen, at the revision of the first page.
     pub(crate) fn next_page(prefix: &str, limit: i64) -> Request {
         let mut start = key(prefix).to_vec();
         start.push(0);
@@ -110,7 +110,7 @@ impl Request {
         Request::from_message(&list, 0)
     }
 
-    /// Lists keys from a key on, up to `limit` of those below the number `end`.
+    /// Lists up to `limit` keys, from the filled-in key to the key number `end`, exclusive.
     pub(crate) fn page(prefix: &str, end: u64, limit: i64) -> Request {
         let list = RangeRequest {
             key: key(prefix),
@@ -121,16 +121,16 @@ impl Request {
         Request::from_message(&list, 0)
     }
 
-    /// Fills a put, and writes a number to the front of its value, where a watcher finds it in the event.
+    /// Like [`Self::fill`] for a put, but starts the value with the timestamp `number` for watchers to read.
     pub(crate) fn fill_stamped(&mut self, key: u64, number: u64, random: &mut SmallRng) -> Bytes {
         self.write(key, 0, random);
-        for (place, length) in &self.values {
-            event::stamp(&mut self.buffer[*place..*place + *length], number);
+        for (offset, length) in &self.values {
+            event::stamp(&mut self.buffer[*offset..*offset + *length], number);
         }
         self.buffer.split().freeze()
     }
 
-    /// Writes the key's number, random bytes and the revision into their places.
+    /// Fills the placeholders with the key number, random value bytes and the revision.
     pub(crate) fn fill(&mut self, key: u64, revision: i64, random: &mut SmallRng) -> Bytes {
         self.write(key, revision, random);
         self.buffer.split().freeze()
@@ -140,22 +140,22 @@ impl Request {
         self.buffer.clear();
         self.buffer.extend_from_slice(&self.template);
         let bytes = &mut self.buffer[..];
-        for place in &self.keys {
-            let mut left = key;
-            for digit in bytes[*place..*place + KEY_DIGITS].iter_mut().rev() {
-                *digit = b"0123456789"[(left % 10) as usize];
-                left /= 10;
+        for offset in &self.keys {
+            let mut remaining = key;
+            for digit in bytes[*offset..*offset + KEY_DIGITS].iter_mut().rev() {
+                *digit = b"0123456789"[(remaining % 10) as usize];
+                remaining /= 10;
             }
         }
-        for (place, length) in &self.values {
-            random.fill(&mut bytes[*place..*place + *length]);
+        for (offset, length) in &self.values {
+            random.fill(&mut bytes[*offset..*offset + *length]);
         }
-        for place in &self.revisions {
-            bytes[*place..*place + REVISION_BYTES].copy_from_slice(&five_bytes(revision));
+        for offset in &self.revisions {
+            bytes[*offset..*offset + REVISION_BYTES].copy_from_slice(&five_bytes(revision));
         }
     }
 
-    /// The request as it is, if it has no places to fill.
+    /// Returns the template unchanged, for requests without placeholders.
     pub(crate) fn fixed(&self) -> Bytes {
         self.template.clone()
     }
@@ -165,15 +165,15 @@ impl Request {
         let values = if value_size == 0 {
             Vec::new()
         } else {
-            places(&template, &vec![VALUE_BYTE; value_size])
+            offsets(&template, &vec![VALUE_BYTE; value_size])
         };
         Request {
-            keys: places(&template, &KEY),
+            keys: offsets(&template, &KEY),
             values: values
                 .into_iter()
-                .map(|place| (place, value_size))
+                .map(|offset| (offset, value_size))
                 .collect(),
-            revisions: places(&template, &five_bytes(REVISION)),
+            revisions: offsets(&template, &five_bytes(REVISION)),
             template,
             buffer: BytesMut::new(),
         }
@@ -184,12 +184,12 @@ fn key(prefix: &str) -> Bytes {
     [prefix.as_bytes(), &KEY].concat().into()
 }
 
-/// The key with a number.
+/// Returns the key for a key number.
 pub(crate) fn key_at(prefix: &str, number: u64) -> Bytes {
     format!("{prefix}{number:0KEY_DIGITS$}").into()
 }
 
-/// Opens a watcher of one key, or of a range of keys.
+/// Builds a watch create request for a key or a range.
 pub(crate) fn watch(key: Bytes, range_end: Bytes) -> Bytes {
     let create = WatchCreateRequest {
         key,
@@ -209,7 +209,7 @@ fn put(prefix: &str, value_size: usize) -> PutRequest {
     }
 }
 
-/// The first key of a prefix, and the first key after all keys with this prefix.
+/// Returns the `key` and `range_end` that cover a prefix.
 pub(crate) fn range_of(prefix: &str) -> (Bytes, Bytes) {
     (
         Bytes::copy_from_slice(prefix.as_bytes()),
@@ -225,25 +225,25 @@ fn prefix_end(prefix: &str) -> Bytes {
 
 fn five_bytes(revision: i64) -> [u8; REVISION_BYTES] {
     let mut bytes = [0_u8; REVISION_BYTES];
-    let mut left = revision.cast_unsigned();
+    let mut remaining = revision.cast_unsigned();
     for byte in &mut bytes {
-        *byte = (left & 0x7f) as u8 | 0x80;
-        left >>= 7;
+        *byte = (remaining & 0x7f) as u8 | 0x80;
+        remaining >>= 7;
     }
     bytes[REVISION_BYTES - 1] &= 0x7f;
     bytes
 }
 
-/// Where `pattern` occurs, without overlaps.
-fn places(bytes: &[u8], pattern: &[u8]) -> Vec<usize> {
+/// Returns the offsets of the non-overlapping occurrences of `pattern`.
+fn offsets(bytes: &[u8], pattern: &[u8]) -> Vec<usize> {
     let mut found: Vec<usize> = Vec::new();
-    for (place, window) in bytes.windows(pattern.len()).enumerate() {
+    for (offset, window) in bytes.windows(pattern.len()).enumerate() {
         if window == pattern
             && found
                 .last()
-                .is_none_or(|last| place >= last + pattern.len())
+                .is_none_or(|last| offset >= last + pattern.len())
         {
-            found.push(place);
+            found.push(offset);
         }
     }
     found
@@ -286,14 +286,14 @@ mod tests {
     }
 
     #[test]
-    fn a_change_holds_at_any_revision_and_a_page_ends_with_its_kind() {
+    fn an_unconditional_update_matches_any_revision_and_a_page_ends_at_its_bound() {
         let random = &mut SmallRng::seed_from_u64(1);
-        let bytes = Request::change("/a/", 300).fill_stamped(7, 9, random);
+        let bytes = Request::unconditional_update("/a/", 300).fill_stamped(7, 9, random);
         let txn = TxnRequest::decode(&bytes[5..]).unwrap();
-        let least = Some(TargetUnion::ModRevision(-1));
+        let any_revision = Some(TargetUnion::ModRevision(-1));
         assert_eq!(
             (&txn.compare[0].target_union, &txn.compare[0].key),
-            (&least, &key_at("/a/", 7))
+            (&any_revision, &key_at("/a/", 7))
         );
         let Some(Op::RequestPut(put)) = &txn.success[0].request else {
             panic!("no put")
@@ -340,9 +340,9 @@ mod tests {
     fn the_buffer_is_reused_after_the_request_is_dropped() {
         let mut request = Request::put("/a/", 256);
         let mut random = SmallRng::seed_from_u64(1);
-        let place = request.fill(1, 0, &mut random).as_ptr();
+        let offset = request.fill(1, 0, &mut random).as_ptr();
         let again = (0..50)
-            .filter(|key| request.fill(*key, 0, &mut random).as_ptr() == place)
+            .filter(|key| request.fill(*key, 0, &mut random).as_ptr() == offset)
             .count();
         assert!(again >= 49, "{again}");
     }

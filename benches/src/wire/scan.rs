@@ -1,15 +1,15 @@
-//! Reads framed protobuf answers as they arrive in pieces, without decoding or keeping them.
+//! Incrementally scans gRPC responses without decoding or buffering them.
 //!
-//! All answers of etcd have a header in field 1. Of the rest, a run needs only numbers, and how often a repeated field
-//! occurs. So one scanner serves every call: it skips contents and allocates nothing. The events of a watch are shown
-//! only to callers that ask for them, and copied only if they come in more than one piece.
+//! Every etcd response has its header in field 1. Of the other fields, a run only needs varint values and the length of
+//! repeated fields. One scanner therefore serves all RPCs, skipping payloads without allocating. Watch events are only
+//! passed to callers that request them, and only copied if they span chunks.
 
 use anyhow::{Result, bail};
 
 use crate::wire::event::Event;
 use crate::wire::fields::{Content, Fields, varint};
 
-/// Fields up to this number are noted, the rest is skipped: `WatchResponse.events` has the largest one needed.
+/// Fields below this number are recorded, and others skipped. `WatchResponse.events` is the highest one needed.
 const FIELDS: usize = 12;
 /// `WatchResponse.events`.
 const EVENTS: usize = 11;
@@ -18,21 +18,22 @@ const REVISION: u64 = 3;
 /// A `ResponseHeader` is at most four fields of eleven bytes.
 const HEADER_BYTES: usize = 64;
 
-/// What the scanner notes of one message.
+/// What the scanner extracts from one response.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Answer {
+pub(crate) struct ResponseSummary {
     /// `header.revision`.
     pub(crate) revision: i64,
-    /// Value of each number field, by field number.
+    /// The value of each varint field, by field number.
     pub(crate) numbers: [u64; FIELDS],
-    /// How often each field with a length occurred, by field number.
+    /// The number of occurrences of each length-delimited field, by field number.
     pub(crate) counts: [u32; FIELDS],
 }
 
-/// Called with every event of a watch, and with what came before it in its message.
-pub(crate) type OnEvent<'a> = &'a mut (dyn FnMut(&Answer, &Event<'_>) -> Result<()> + Send);
+/// Called for each watch event, with the fields that preceded it in its response.
+pub(crate) type OnEvent<'a> =
+    &'a mut (dyn FnMut(&ResponseSummary, &Event<'_>) -> Result<()> + Send);
 
-/// Where in a message the next byte belongs.
+/// The scanner's position within a message.
 enum State {
     Tag {
         value: u64,
@@ -49,10 +50,10 @@ enum State {
         shift: u32,
     },
     Skip {
-        left: u64,
+        remaining: u64,
     },
     Header {
-        have: usize,
+        filled: usize,
         length: usize,
         bytes: [u8; HEADER_BYTES],
     },
@@ -66,109 +67,109 @@ const BETWEEN_FIELDS: State = State::Tag { value: 0, shift: 0 };
 /// Scans a sequence of gRPC messages.
 pub(crate) struct Scanner {
     prefix: [u8; 5],
-    have: usize,
-    left: usize,
+    filled: usize,
+    remaining: usize,
     state: State,
-    answer: Answer,
-    /// The first pieces of an event.
+    response: ResponseSummary,
+    /// Buffers an event that spans chunks.
     event: Vec<u8>,
 }
 
 impl Scanner {
-    /// Expects the first byte of a message.
+    /// Creates a scanner that is positioned at a message boundary.
     pub(crate) fn new() -> Scanner {
         Scanner {
             prefix: [0; 5],
-            have: 0,
-            left: 0,
+            filled: 0,
+            remaining: 0,
             state: BETWEEN_FIELDS,
-            answer: Answer::default(),
+            response: ResponseSummary::default(),
             event: Vec::new(),
         }
     }
 
-    /// Takes the next piece and calls `on_event` for every event and `done` for every message that it completes.
+    /// Scans the next chunk. Calls `on_event` for each event and `on_message` for each message that it completes.
     pub(crate) fn feed(
         &mut self,
         mut bytes: &[u8],
         mut on_event: Option<OnEvent<'_>>,
-        mut done: impl FnMut(&Answer) -> Result<()>,
+        mut on_message: impl FnMut(&ResponseSummary) -> Result<()>,
     ) -> Result<()> {
         while !bytes.is_empty() {
-            if self.have < self.prefix.len() {
-                self.prefix[self.have] = bytes[0];
-                self.have += 1;
+            if self.filled < self.prefix.len() {
+                self.prefix[self.filled] = bytes[0];
+                self.filled += 1;
                 bytes = &bytes[1..];
-                if self.have < self.prefix.len() {
+                if self.filled < self.prefix.len() {
                     continue;
                 }
                 let [compressed, length @ ..] = self.prefix;
                 if compressed != 0 {
-                    bail!("a compressed message, which was not asked for");
+                    bail!("a compressed message, although compression was not negotiated");
                 }
-                self.left = usize::try_from(u32::from_be_bytes(length))?;
-                self.answer = Answer::default();
+                self.remaining = usize::try_from(u32::from_be_bytes(length))?;
+                self.response = ResponseSummary::default();
             }
-            let (body, rest) = bytes.split_at(self.left.min(bytes.len()));
+            let (body, rest) = bytes.split_at(self.remaining.min(bytes.len()));
             self.scan(body, &mut on_event)?;
-            self.left -= body.len();
+            self.remaining -= body.len();
             bytes = rest;
-            if self.left == 0 {
+            if self.remaining == 0 {
                 if !matches!(self.state, State::Tag { shift: 0, .. }) {
                     bail!("a message ends in the middle of a field");
                 }
-                self.have = 0;
-                done(&self.answer)?;
+                self.filled = 0;
+                on_message(&self.response)?;
             }
         }
         Ok(())
     }
 
-    /// Whether everything fed so far was complete messages.
+    /// Returns whether the scanner is at a message boundary.
     pub(crate) fn is_between_messages(&self) -> bool {
-        self.have == 0
+        self.filled == 0
     }
 
     fn scan(&mut self, mut bytes: &[u8], on_event: &mut Option<OnEvent<'_>>) -> Result<()> {
         while let Some((&byte, rest)) = bytes.split_first() {
             match &mut self.state {
-                State::Skip { left } => {
-                    let step = usize::try_from(*left)?.min(bytes.len());
+                State::Skip { remaining } => {
+                    let step = usize::try_from(*remaining)?.min(bytes.len());
                     bytes = &bytes[step..];
-                    *left -= step as u64;
-                    if *left == 0 {
+                    *remaining -= step as u64;
+                    if *remaining == 0 {
                         self.state = BETWEEN_FIELDS;
                     }
                     continue;
                 }
                 State::Header {
-                    have,
+                    filled,
                     length,
                     bytes: header,
                 } => {
-                    let step = (*length - *have).min(bytes.len());
-                    header[*have..*have + step].copy_from_slice(&bytes[..step]);
+                    let step = (*length - *filled).min(bytes.len());
+                    header[*filled..*filled + step].copy_from_slice(&bytes[..step]);
                     bytes = &bytes[step..];
-                    *have += step;
-                    if have == length {
-                        self.answer.revision = revision(&header[..*length])?;
+                    *filled += step;
+                    if filled == length {
+                        self.response.revision = revision(&header[..*length])?;
                         self.state = BETWEEN_FIELDS;
                     }
                     continue;
                 }
                 State::Event { length } => {
                     let step = (*length - self.event.len()).min(bytes.len());
-                    let (piece, rest) = bytes.split_at(step);
+                    let (chunk, rest) = bytes.split_at(step);
                     bytes = rest;
                     let whole = if step == *length {
-                        piece
+                        chunk
                     } else {
-                        self.event.extend_from_slice(piece);
+                        self.event.extend_from_slice(chunk);
                         &self.event
                     };
                     if whole.len() == *length {
                         if let Some(on_event) = on_event {
-                            on_event(&self.answer, &Event::read(whole)?)?;
+                            on_event(&self.response, &Event::parse(whole)?)?;
                         }
                         self.event.clear();
                         self.state = BETWEEN_FIELDS;
@@ -201,7 +202,7 @@ impl Scanner {
                     shift,
                 } => {
                     if varint(value, shift, byte)? {
-                        if let Some(number) = self.answer.numbers.get_mut(*field) {
+                        if let Some(number) = self.response.numbers.get_mut(*field) {
                             *number = *value;
                         }
                         self.state = BETWEEN_FIELDS;
@@ -213,13 +214,13 @@ impl Scanner {
                     shift,
                 } => {
                     if varint(value, shift, byte)? {
-                        if let Some(count) = self.answer.counts.get_mut(*field) {
+                        if let Some(count) = self.response.counts.get_mut(*field) {
                             *count += 1;
                         }
                         self.state = match (*field, *value) {
                             (_, 0) => BETWEEN_FIELDS,
                             (1, length) if length <= HEADER_BYTES as u64 => State::Header {
-                                have: 0,
+                                filled: 0,
                                 length: usize::try_from(length)?,
                                 bytes: [0; HEADER_BYTES],
                             },
@@ -227,7 +228,7 @@ impl Scanner {
                             (EVENTS, length) if on_event.is_some() => State::Event {
                                 length: usize::try_from(length)?,
                             },
-                            (_, left) => State::Skip { left },
+                            (_, remaining) => State::Skip { remaining },
                         };
                     }
                 }
@@ -238,9 +239,9 @@ impl Scanner {
     }
 }
 
-/// The revision of an encoded `ResponseHeader`.
+/// Extracts the revision from an encoded `ResponseHeader`.
 fn revision(header: &[u8]) -> Result<i64> {
-    let (mut found, mut fields) = (0, Fields::of(header));
+    let (mut found, mut fields) = (0, Fields::new(header));
     while let Some(field) = fields.next()? {
         if let (REVISION, Content::Number(revision)) = field {
             found = revision.cast_signed();
@@ -254,7 +255,7 @@ mod tests {
     use holdfast_proto::etcd::etcdserverpb::{RangeResponse, ResponseHeader, WatchResponse};
     use holdfast_proto::etcd::mvccpb::{Event, KeyValue};
 
-    use super::{Answer, Scanner};
+    use super::{ResponseSummary, Scanner};
 
     fn framed(message: &impl prost::Message) -> Vec<u8> {
         let body = message.encode_to_vec();
@@ -282,26 +283,26 @@ mod tests {
         }
     }
 
-    fn scan(bytes: &[u8], piece: usize) -> Result<Vec<Answer>, String> {
-        let (mut scanner, mut answers) = (Scanner::new(), Vec::new());
-        for piece in bytes.chunks(piece) {
-            let note = |answer: &Answer| {
-                answers.push(*answer);
+    fn scan(bytes: &[u8], chunk: usize) -> Result<Vec<ResponseSummary>, String> {
+        let (mut scanner, mut responses) = (Scanner::new(), Vec::new());
+        for chunk in bytes.chunks(chunk) {
+            let record = |response: &ResponseSummary| {
+                responses.push(*response);
                 Ok(())
             };
             scanner
-                .feed(piece, None, note)
+                .feed(chunk, None, record)
                 .map_err(|error| error.to_string())?;
         }
         if scanner.is_between_messages() {
-            Ok(answers)
+            Ok(responses)
         } else {
             Err("cut".to_owned())
         }
     }
 
     #[test]
-    fn answers_are_read_the_same_for_every_piece_size() {
+    fn scanning_does_not_depend_on_the_chunk_size() {
         let kvs = vec![key_value(300), key_value(0), key_value(5)];
         let range = RangeResponse {
             header: header(),
@@ -327,10 +328,10 @@ mod tests {
             framed(&watch),
         ]
         .concat();
-        for piece in [1, 2, 3, 7, 100, bytes.len()] {
-            let answers = scan(&bytes, piece).unwrap();
-            let [range, empty, watch] = answers.as_slice() else {
-                panic!("{} answers", answers.len())
+        for chunk in [1, 2, 3, 7, 100, bytes.len()] {
+            let responses = scan(&bytes, chunk).unwrap();
+            let [range, empty, watch] = responses.as_slice() else {
+                panic!("{} responses", responses.len())
             };
             assert_eq!(
                 (
@@ -347,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn events_are_read_whole_for_every_piece_size() {
+    fn events_are_reassembled_for_every_chunk_size() {
         let event = |revision| Event {
             kv: Some(KeyValue {
                 mod_revision: revision,
@@ -362,25 +363,25 @@ mod tests {
             ..WatchResponse::default()
         };
         let bytes = [framed(&watch(5, [7, 8])), framed(&watch(6, [8, 9]))].concat();
-        for piece in [1, 2, 3, 7, 100, 300, bytes.len()] {
+        for chunk in [1, 2, 3, 7, 100, 300, bytes.len()] {
             let (mut scanner, mut seen, mut messages) = (Scanner::new(), Vec::new(), 0);
-            for piece in bytes.chunks(piece) {
-                let mut note = |answer: &Answer, event: &super::Event<'_>| {
-                    seen.push((answer.numbers[2], event.revision()?));
+            for chunk in bytes.chunks(chunk) {
+                let mut record = |response: &ResponseSummary, event: &super::Event<'_>| {
+                    seen.push((response.numbers[2], event.revision()?));
                     Ok(())
                 };
-                let count = |answer: &Answer| {
-                    messages += answer.counts[11];
+                let count = |response: &ResponseSummary| {
+                    messages += response.counts[11];
                     Ok(())
                 };
-                scanner.feed(piece, Some(&mut note), count).unwrap();
+                scanner.feed(chunk, Some(&mut record), count).unwrap();
             }
             assert_eq!((seen, messages), (vec![(5, 7), (5, 8), (6, 8), (6, 9)], 4));
         }
     }
 
     #[test]
-    fn damaged_and_truncated_answers_are_errors() {
+    fn corrupt_and_truncated_responses_are_errors() {
         assert!(
             scan(&[0, 0, 0, 0, 2, 0x12, 9], 9)
                 .unwrap_err()

@@ -13,47 +13,47 @@ use holdfast_server::config::{Config, Invocation};
 use holdfast_store::raft::node::Call;
 use holdfast_store::types::CallError;
 
-/// How long anything here may take. Only a machine that hardly runs needs so long.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The timeout for all operations. Only a severely overloaded machine reaches it.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What differs from a node that is started without any flag.
+/// The flags that differ from the defaults.
 const FLAGS: [&str; 6] = [
     "--listen-client-urls=http://127.0.0.1:0",
     "--advertise-client-urls=http://127.0.0.1:0",
     "--listen-api-urls=http://127.0.0.1:0",
-    // A test may write what it likes.
+    // Tests may write any key.
     "--guard-registry=false",
-    // Many servers may run at the same time: each gets few threads.
+    // Many servers may run concurrently, so each gets few threads.
     "--client-shards=1",
-    // There are no files to check.
+    // There are no files to scrub.
     "--scrub-rate=0",
 ];
 
-/// A running server. It stops when it is dropped, and its data are gone.
+/// A running in-memory server. Dropping it stops the server and discards its data.
 pub struct Server {
-    /// None only while it is dropped.
+    /// Only `None` during drop.
     running: Option<Running>,
 }
 
 impl Server {
-    /// Starts a server. On return, both ports answer, and the objects that every cluster has are there, such as the
-    /// namespace `default`.
+    /// Starts a server. Returns once both ports are serving and the bootstrap objects, such as the `default` namespace,
+    /// exist.
     ///
     /// # Panics
     ///
-    /// If the system refuses what the server needs, such as threads. The text says what it was.
+    /// Panics if the server cannot get a system resource such as threads. The message names the cause.
     #[must_use = "the server stops when it is dropped"]
     pub fn start() -> Self {
-        let running = aside(|| {
+        let running = block_on_thread(|| {
             let running = holdfast_server::start(config()).unwrap_or_else(|error| {
                 panic!(
-                    "the server did not start: {}",
+                    "failed to start the server: {}",
                     holdfast_store::types::error_chain(&error)
                 )
             });
             async {
-                let furnished = tokio::time::timeout(PATIENCE, running.furnished()).await;
-                furnished.expect("the first objects are made in time");
+                let furnished = tokio::time::timeout(TIMEOUT, running.furnished()).await;
+                furnished.expect("timed out waiting for the bootstrap objects");
                 running
             }
         });
@@ -63,25 +63,27 @@ impl Server {
     }
 
     fn running(&self) -> &Running {
-        self.running.as_ref().expect("it runs until it is dropped")
+        self.running
+            .as_ref()
+            .expect("the server runs until it is dropped")
     }
 
     fn api_address(&self) -> SocketAddr {
         let address = self.running().api_addr();
-        address.expect("the flags ask for the API")
+        address.expect("the flags enable the Kubernetes API")
     }
 
-    /// Where the Kubernetes API is: `http://127.0.0.1:<port>`.
+    /// Returns the URL of the Kubernetes API: `http://127.0.0.1:<port>`.
     pub fn api(&self) -> String {
         format!("http://{}", self.api_address())
     }
 
-    /// Where clients of etcd connect: `http://127.0.0.1:<port>`.
+    /// Returns the etcd client endpoint: `http://127.0.0.1:<port>`.
     pub fn endpoint(&self) -> String {
         format!("http://{}", self.running().client_addr())
     }
 
-    /// A kubeconfig for the Kubernetes API, as YAML.
+    /// Returns a kubeconfig for the Kubernetes API, as YAML.
     pub fn kubeconfig(&self) -> String {
         format!(
             "apiVersion: v1\nkind: Config\nclusters:\n- name: holdfast\n  cluster:\n    server: {}\ncontexts:\n- name: \
@@ -91,17 +93,17 @@ impl Server {
         )
     }
 
-    /// Cuts all connections, as a network does that breaks. Clients can connect again at once.
+    /// Drops all client connections to simulate a network failure. Clients can reconnect immediately.
     pub fn disconnect(&self) {
         self.running().disconnect_clients();
     }
 
-    /// Forgets all history. A watch that continues from an older version is told that it is gone (410), and must list
-    /// again, as after a long time away.
+    /// Compacts all history. A watch that resumes from an older resource version gets 410 Gone and must relist, as
+    /// after a long outage.
     ///
     /// # Panics
     ///
-    /// If the server does not answer.
+    /// Panics if the server does not respond.
     pub fn compact(&self) {
         let node = self.running().node();
         let revision = node.reader().view().revision;
@@ -109,11 +111,11 @@ impl Server {
             revision,
             physical: false,
         });
-        let call = Call::new(PATIENCE);
-        match aside(|| node.propose(&call, request)) {
-            // It is refused if nothing was written since the last time.
+        let call = Call::new(TIMEOUT);
+        match block_on_thread(|| node.propose(&call, request)) {
+            // The request is rejected if nothing was written since the last compaction.
             Ok(_) | Err(CallError::Refused(_)) => {}
-            Err(error) => panic!("the server did not compact: {error}"),
+            Err(error) => panic!("failed to compact: {error}"),
         }
     }
 }
@@ -121,8 +123,8 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         if let Some(running) = self.running.take() {
-            // Clients may live on this very thread, so there is no use in waiting for them.
-            aside(|| running.stop_within(Duration::ZERO));
+            // Clients may be running on this thread, so waiting for them would block.
+            block_on_thread(|| running.stop_within(Duration::ZERO));
         }
     }
 }
@@ -130,7 +132,7 @@ impl Drop for Server {
 fn config() -> Config {
     let flags = FLAGS.map(str::to_owned);
     let Ok(Invocation::Run(mut config)) = Invocation::read(&flags, &Vec::new()) else {
-        unreachable!("these flags start a node");
+        unreachable!("the flags are valid");
     };
     config.store.is_in_memory = true;
     // There are no other members.
@@ -138,17 +140,17 @@ fn config() -> Config {
     *config
 }
 
-/// Runs a future on a thread and a runtime of its own, and waits for it. The caller's thread may belong to a runtime, and
-/// then nothing may wait there.
-fn aside<F: Future<Output: Send>>(work: impl FnOnce() -> F + Send) -> F::Output {
+/// Blocks on a future, using a dedicated thread and runtime. The caller's thread may belong to a runtime, where
+/// `block_on` would panic.
+fn block_on_thread<F: Future<Output: Send>>(work: impl FnOnce() -> F + Send) -> F::Output {
     thread::scope(|scope| {
-        let working = scope.spawn(|| {
+        let worker = scope.spawn(|| {
             let runtime = tokio::runtime::Builder::new_current_thread()
                 .enable_all()
                 .build();
-            let runtime = runtime.expect("the system has files for a runtime");
+            let runtime = runtime.expect("failed to build a runtime");
             runtime.block_on(work())
         });
-        working.join().unwrap_or_else(|panic| resume_unwind(panic))
+        worker.join().unwrap_or_else(|panic| resume_unwind(panic))
     })
 }

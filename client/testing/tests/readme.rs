@@ -1,4 +1,4 @@
-//! The example of the README.
+//! The example from the README.
 
 use holdfast_client::Client;
 use holdfast_testing::Server;

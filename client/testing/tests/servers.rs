@@ -1,4 +1,4 @@
-//! Servers in the process of a test, reached by plain HTTP and by gRPC.
+//! Tests of in-process servers, over plain HTTP and gRPC.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
@@ -15,13 +15,13 @@ use holdfast_testkit::{check, eventually};
 use tokio::sync::Mutex;
 use tonic::transport::{Channel, Endpoint};
 
-/// Held by every test: threads and open files are counted for the whole process.
-static ALONE: Mutex<()> = Mutex::const_new(());
+/// Serializes the tests, because threads and open files are counted for the whole process.
+static SERIAL: Mutex<()> = Mutex::const_new(());
 
-/// What [`threads`] counts if there is no server: the thread that starts the tests.
-const OWN_THREADS: usize = 1;
+/// The result of [`threads`] when no server is running: the test harness's main thread.
+const BASELINE_THREADS: usize = 1;
 
-/// The threads of this process without those of tests, which have underscores in their names.
+/// Counts this process's threads, excluding test threads, which have underscores in their names.
 fn threads() -> usize {
     let tasks = fs::read_dir("/proc/self/task").unwrap();
     let names = tasks.filter_map(|task| fs::read_to_string(task.ok()?.path().join("comm")).ok());
@@ -32,7 +32,7 @@ fn open_files() -> usize {
     fs::read_dir("/proc/self/fd").unwrap().count()
 }
 
-/// The last thread of a server may still be ending when the server is gone.
+/// Polls a count, because a server's last thread may still be exiting after it is dropped.
 fn wait_for(what: &str, expected: usize, count: fn() -> usize) {
     eventually(&format!("{expected} {what}"), || {
         let found = count();
@@ -41,7 +41,7 @@ fn wait_for(what: &str, expected: usize, count: fn() -> usize) {
 }
 
 /// Sends a request to the Kubernetes API.
-fn ask(server: &Server, path: &str) -> TcpStream {
+fn send_request(server: &Server, path: &str) -> TcpStream {
     let host = server.api().replace("http://", "");
     let mut stream = TcpStream::connect(&host).unwrap();
     stream
@@ -56,9 +56,11 @@ fn ask(server: &Server, path: &str) -> TcpStream {
 }
 
 fn get(server: &Server, path: &str) -> String {
-    let mut answer = String::new();
-    ask(server, path).read_to_string(&mut answer).unwrap();
-    answer
+    let mut response = String::new();
+    send_request(server, path)
+        .read_to_string(&mut response)
+        .unwrap();
+    response
 }
 
 async fn connect(server: &Server) -> KvClient<Channel> {
@@ -67,13 +69,13 @@ async fn connect(server: &Server) -> KvClient<Channel> {
 }
 
 #[test]
-fn eight_servers_start_at_once_serve_both_apis_and_leave_nothing_behind() {
-    let _alone = ALONE.blocking_lock();
-    // The server of the test before may be ending still.
-    wait_for("threads", OWN_THREADS, threads);
-    // The first server reads the schemas, and opens what stays open for as long as the process runs.
+fn concurrent_servers_serve_both_apis_and_leak_nothing() {
+    let _serial = SERIAL.blocking_lock();
+    // The previous test's server may still be shutting down.
+    wait_for("threads", BASELINE_THREADS, threads);
+    // The first server loads the schemas and opens files that stay open for the lifetime of the process.
     drop(Server::start());
-    wait_for("threads", OWN_THREADS, threads);
+    wait_for("threads", BASELINE_THREADS, threads);
     let files_before = open_files();
 
     let servers = thread::scope(|scope| {
@@ -87,8 +89,8 @@ fn eight_servers_start_at_once_serve_both_apis_and_leave_nothing_behind() {
         .unwrap();
     runtime.block_on(async {
         for (number, server) in servers.iter().enumerate() {
-            let answer = get(server, "/api/v1/namespaces/default");
-            assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+            let response = get(server, "/api/v1/namespaces/default");
+            assert!(response.starts_with("HTTP/1.1 200"), "{response}");
             let put = PutRequest {
                 key: "number".into(),
                 value: number.to_string().into(),
@@ -103,42 +105,42 @@ fn eight_servers_start_at_once_serve_both_apis_and_leave_nothing_behind() {
             };
             let found = connect(server).await.range(range).await.unwrap();
             let value = &found.into_inner().kvs[0].value;
-            assert_eq!(*value, number.to_string(), "each has data of its own");
+            assert_eq!(*value, number.to_string(), "servers do not share data");
         }
     });
 
     drop((runtime, servers));
-    wait_for("threads", OWN_THREADS, threads);
+    wait_for("threads", BASELINE_THREADS, threads);
     wait_for("open files", files_before, open_files);
 }
 
 #[tokio::test]
-async fn a_watch_can_be_cut_and_then_finds_its_history_gone() {
-    let _alone = ALONE.lock().await;
+async fn disconnect_and_compact_force_a_relist() {
+    let _serial = SERIAL.lock().await;
     let server = Server::start();
     let path = "/api/v1/namespaces?watch=1&resourceVersion=1";
-    let mut watch = ask(&server, path);
+    let mut watch = send_request(&server, path);
     let mut begin = [0; 12];
     watch.read_exact(&mut begin).unwrap();
     assert_eq!(&begin, b"HTTP/1.1 200");
 
     server.disconnect();
-    // The stream ends, or is reset; a watch that goes on would time out here.
+    // The stream ends or is reset. If the watch were still open, this read would time out.
     let end = watch.read_to_end(&mut Vec::new());
     let is_open = end.is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
     assert!(!is_open);
 
-    // The second time, there is nothing left to forget.
+    // The second compaction has nothing to do.
     server.compact();
     server.compact();
-    let answer = get(&server, path);
-    assert!(answer.starts_with("HTTP/1.1 410"), "{answer}");
+    let response = get(&server, path);
+    assert!(response.starts_with("HTTP/1.1 410"), "{response}");
 }
 
-/// Others would have to build what is not needed here, and a second allocator could take over their process.
+/// Users should not have to build RocksDB, and a global allocator would take over their process.
 #[test]
-fn neither_rocksdb_nor_an_allocator_comes_along() {
-    let _alone = ALONE.blocking_lock();
+fn does_not_depend_on_rocksdb_or_an_allocator() {
+    let _serial = SERIAL.blocking_lock();
     let tree = Command::new(env!("CARGO"))
         .args(["tree", "--offline", "--locked", "--edges=normal,build"])
         .args(["--package=holdfast-testing", "--prefix=none"])
@@ -154,15 +156,12 @@ fn neither_rocksdb_nor_an_allocator_comes_along() {
 
 #[tokio::test]
 async fn wrong_port_returns_a_helpful_error() {
-    let _alone = ALONE.lock().await;
+    let _serial = SERIAL.lock().await;
     let server = Server::start();
     let client = Client::connect(server.api()).await.unwrap();
     let error = client.put("a", "1").await.unwrap_err().to_string();
-    assert!(error.contains("no port for clients of etcd"), "{error}");
+    assert!(error.contains("not an etcd client port"), "{error}");
     let client = Client::connect(server.endpoint()).await.unwrap();
     let key = "/registry/configmaps/default/a";
-    client
-        .put(key, "a test may write what it likes")
-        .await
-        .unwrap();
+    client.put(key, "any value").await.unwrap();
 }

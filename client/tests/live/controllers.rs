@@ -1,4 +1,4 @@
-//! A controller works through what should be, on one process at a time, and stops cleanly.
+//! Tests of reconciliation, leader election and graceful shutdown.
 
 use std::future::{pending, ready};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -6,16 +6,15 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use holdfast_client::{Client, Controller, Error, Item, KeyValue, Keys, Outcome};
+use holdfast_testkit::{check, eventually_async};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::JoinHandle;
 
 use super::servers::{self, Kind};
-use holdfast_testkit::check;
-use holdfast_testkit::eventually_async;
 
 type Number = Item<u32, u32>;
 
-/// Makes what is equal to what should be. Each name fails the first time.
+/// Copies the desired state to the actual state. The first attempt for each name fails.
 async fn copy(mut item: Number, runs: Arc<Runs>) -> Result<(), Error> {
     let is_new = {
         let mut seen = runs.seen.lock().unwrap();
@@ -24,13 +23,13 @@ async fn copy(mut item: Number, runs: Arc<Runs>) -> Result<(), Error> {
         is_new
     };
     if is_new {
-        return Err(Error::NotDone {
+        return Err(Error::NotApplied {
             message: "the first attempt always fails".to_owned(),
         });
     }
     match (item.desired.clone(), item.actual.clone()) {
         (Some(new), old) if old.as_ref().is_none_or(|old| old.value != new.value) => {
-            item.report(&new).await?;
+            item.set_actual(&new).await?;
             assert_eq!(
                 item.actual.unwrap().value,
                 new.value,
@@ -38,7 +37,7 @@ async fn copy(mut item: Number, runs: Arc<Runs>) -> Result<(), Error> {
             );
             runs.changes.fetch_add(1, Ordering::Relaxed);
         }
-        (None, Some(_)) => item.forget().await?,
+        (None, Some(_)) => item.clear_actual().await?,
         _ => {}
     }
     Ok(())
@@ -51,7 +50,7 @@ struct Runs {
 }
 
 impl Runs {
-    /// What was written is seen in the store a moment before it is counted.
+    /// Polls, because a write is visible in the store slightly before it is counted.
     async fn await_changes(&self, count: usize) {
         eventually_async(&format!("{count} changes"), async || {
             self.changes.load(Ordering::Relaxed) == count
@@ -69,8 +68,7 @@ struct Process {
 fn start(client: &Client) -> Process {
     let runs = Arc::new(Runs::default());
     let (stop, stopped) = oneshot::channel();
-    let controller =
-        Controller::new(client, "numbers").take_over_after(10 * holdfast_testkit::TIMEOUT);
+    let controller = Controller::new(client, "numbers").lease_ttl(10 * holdfast_testkit::TIMEOUT);
     let work = runs.clone();
     let ended = tokio::spawn(async move {
         let reconcile = |item| copy(item, work.clone());
@@ -79,8 +77,8 @@ fn start(client: &Client) -> Process {
     Process { runs, stop, ended }
 }
 
-/// Waits until what is equals what should be.
-async fn agree(client: &Client) {
+/// Waits until the actual state equals the desired state.
+async fn wait_until_converged(client: &Client) {
     let read = async |prefix: &str| -> Vec<_> {
         let list = client.list(Keys::prefix(prefix)).await.unwrap();
         let pair = |kv: KeyValue| (kv.key.slice(prefix.len()..), kv.value);
@@ -102,20 +100,23 @@ async fn one_process_reconciles_and_a_clean_stop_hands_over_to_the_next() {
         client.put(key, number.to_string()).await.unwrap();
     }
     let first = start(&client);
-    agree(&client).await;
+    wait_until_converged(&client).await;
     let second = start(&client);
     client.put("numbers/desired/3", "33").await.unwrap();
     client.delete("numbers/desired/4").await.unwrap();
     client.put("numbers/desired/new", "1").await.unwrap();
-    agree(&client).await;
+    wait_until_converged(&client).await;
     first.runs.await_changes(22).await;
-    assert!(second.runs.seen.lock().unwrap().is_empty(), "it only waits");
+    assert!(
+        second.runs.seen.lock().unwrap().is_empty(),
+        "the standby must not reconcile"
+    );
 
-    // A clean stop lets the next one in long before the lease would end.
+    // A graceful stop hands over leadership long before the lease would expire.
     first.stop.send(()).unwrap();
     assert_eq!(first.ended.await.unwrap(), Ok(()));
     client.put("numbers/desired/3", "34").await.unwrap();
-    agree(&client).await;
+    wait_until_converged(&client).await;
     second.runs.await_changes(1).await;
     second.stop.send(()).unwrap();
     assert_eq!(second.ended.await.unwrap(), Ok(()));
@@ -128,7 +129,7 @@ async fn an_undecodable_value_is_not_treated_as_deleted() {
     let (_cluster, client) = servers::start(Kind::Holdfast, 1).await;
     client.put("numbers/desired/a", "7").await.unwrap();
     let process = start(&client);
-    agree(&client).await;
+    wait_until_converged(&client).await;
     client.put("numbers/desired/a", "no number").await.unwrap();
     client.put("numbers/desired/b", "8").await.unwrap();
     eventually_async("b to be reconciled", async || {
@@ -142,21 +143,21 @@ async fn an_undecodable_value_is_not_treated_as_deleted() {
 }
 
 #[tokio::test]
-async fn it_also_stops_cleanly_if_it_loses_the_leadership_meanwhile() {
+async fn controller_stops_if_leadership_is_lost_during_shutdown() {
     let (_cluster, client) = servers::start(Kind::Holdfast, 1).await;
     client.put("numbers/desired/a", "7").await.unwrap();
-    let controller = Controller::new(&client, "numbers").take_over_after(Duration::from_secs(3));
+    let controller = Controller::new(&client, "numbers").lease_ttl(Duration::from_secs(3));
     let (stop, stopped) = oneshot::channel::<()>();
-    let begun = Arc::new(Notify::new());
-    let has_begun = begun.clone();
+    let started = Arc::new(Notify::new());
+    let has_started = started.clone();
     let process = tokio::spawn(async move {
         let reconcile = |_: Number| {
-            begun.notify_one();
+            started.notify_one();
             pending::<Result<(), Error>>()
         };
         controller.run(reconcile, stopped).await
     });
-    has_begun.notified().await;
+    has_started.notified().await;
     stop.send(()).unwrap();
     for lease in client.leases().await.unwrap() {
         client.lease_revoke(lease).await.unwrap();
@@ -168,13 +169,14 @@ async fn it_also_stops_cleanly_if_it_loses_the_leadership_meanwhile() {
 }
 
 #[tokio::test]
-async fn a_name_that_is_gone_is_not_repeated() {
+async fn deleted_name_is_not_resynced() {
     let (_cluster, client) = servers::start(Kind::Holdfast, 1).await;
     client.put("numbers/desired/gone", "1").await.unwrap();
     client.put("numbers/desired/kept", "2").await.unwrap();
-    let (tell, mut seen) = mpsc::unbounded_channel();
+    let (sender, mut seen) = mpsc::unbounded_channel();
     let reconcile = |item: Number| {
-        tell.send((item.name.clone(), item.desired.is_some()))
+        sender
+            .send((item.name.clone(), item.desired.is_some()))
             .unwrap();
         ready(Ok::<_, Error>(()))
     };
@@ -186,31 +188,31 @@ async fn a_name_that_is_gone_is_not_repeated() {
         while names.len() < 20 {
             names.push(seen.recv().await.unwrap().0);
         }
-        // The news may come after a repetition has noticed it.
+        // The watch event may arrive after a resync has already seen the deletion.
         let again = names.iter().filter(|name| *name == "gone").count();
         assert!(again <= 1, "{names:?}");
     };
-    let controller = Controller::new(&client, "numbers").repeat_every(Duration::from_millis(10));
+    let controller = Controller::new(&client, "numbers").resync_period(Duration::from_millis(10));
     controller.run(reconcile, watch).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_report_that_was_written_does_not_count_as_not_done() {
+async fn unreadable_actual_state_is_reported_as_applied() {
     let (_cluster, client) = servers::start(Kind::Holdfast, 1).await;
     client.put("numbers/desired/a", "7").await.unwrap();
-    let (tell, mut told) = mpsc::unbounded_channel();
+    let (sender, mut delivered) = mpsc::unbounded_channel();
     let reconcile = |mut item: Item<u32, f64>| {
-        let tell = tell.clone();
+        let sender = sender.clone();
         async move {
-            // It becomes `null`, which is no number when it is read again.
-            let error = item.report(&f64::NAN).await.unwrap_err();
-            tell.send(error.outcome()).unwrap();
+            // NaN is serialized as `null`, which cannot be read back as a number.
+            let error = item.set_actual(&f64::NAN).await.unwrap_err();
+            sender.send(error.outcome()).unwrap();
             Err(error)
         }
     };
     let mut outcome = None;
-    let stop = async { outcome = told.recv().await };
+    let stop = async { outcome = delivered.recv().await };
     let controller = Controller::new(&client, "numbers");
     controller.run(reconcile, stop).await.unwrap();
-    assert_eq!(outcome, Some(Outcome::Done));
+    assert_eq!(outcome, Some(Outcome::Applied));
 }

@@ -1,38 +1,39 @@
-//! The examples do what they say, and the README has the same code.
+//! Runs the examples, and checks that the README contains the same code.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use super::servers::{self, Kind};
 use holdfast_testkit::eventually;
 
-/// A running example; killed when it is dropped.
+use super::servers::{self, Kind};
+
+/// A running example, killed on drop.
 struct Program(Child);
 
 impl Drop for Program {
     fn drop(&mut self) {
-        // It may have ended already.
+        // It may have exited already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
 }
 
-/// Runs an example in a folder.
-fn run(name: &str, arguments: &[&str], folder: &Path) -> Program {
-    let mut command = Command::new(holdfast_testkit::built("examples").join(name));
-    let command = command.args(arguments).current_dir(folder);
+/// Runs an example in a directory.
+fn run(name: &str, arguments: &[&str], dir: &Path) -> Program {
+    let mut command = Command::new(holdfast_testkit::workspace_binary("examples").join(name));
+    let command = command.args(arguments).current_dir(dir);
     Program(command.stdout(Stdio::piped()).spawn().unwrap())
 }
 
 #[tokio::test]
 async fn the_controller_of_the_readme_writes_and_removes_files() {
     let (cluster, client) = servers::start(Kind::Holdfast, 1).await;
-    let folder = tempfile::tempdir().unwrap();
-    let mut controller = run("controller", &[&cluster.clients[0]], folder.path());
-    let page = folder.path().join("pages/hello.txt");
-    let wish = r#"{"text": "Hello"}"#;
-    client.put("pages/desired/hello", wish).await.unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let mut controller = run("controller", &[&cluster.clients[0]], dir.path());
+    let page = dir.path().join("pages/hello.txt");
+    let desired = r#"{"text": "Hello"}"#;
+    client.put("pages/desired/hello", desired).await.unwrap();
     eventually("the page", || {
         std::fs::read_to_string(&page).is_ok_and(|text| text == "Hello")
     });
@@ -46,9 +47,9 @@ async fn the_controller_of_the_readme_writes_and_removes_files() {
 
 #[test]
 fn the_readme_has_the_code_of_the_controller() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let code = std::fs::read_to_string(folder.join("examples/controller.rs")).unwrap();
-    let readme = std::fs::read_to_string(folder.join("../README.md")).unwrap();
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let code = std::fs::read_to_string(dir.join("examples/controller.rs")).unwrap();
+    let readme = std::fs::read_to_string(dir.join("../README.md")).unwrap();
     let (_, code) = code.split_once("\n\n").unwrap();
     assert!(readme.contains(&format!("```rust\n{code}```\n")));
 }

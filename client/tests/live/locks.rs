@@ -1,42 +1,42 @@
-//! A lock has one holder at a time, and each holder a greater number than the one before.
+//! Checks mutual exclusion, and that fencing tokens increase.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use holdfast_client::{Client, Lock, Op, Txn};
-
-use super::kills::{Count, assert_passing};
-use super::servers::{self, Kind};
 use holdfast_testkit::eventually_async;
+
+use super::failover::{Count, assert_transient};
+use super::servers::{self, Kind};
 
 const NAME: &str = "locks/one";
 
-/// Who has the lock, as the competing tasks see it.
+/// The lock holder, as observed by the competing tasks.
 #[derive(Default)]
 pub(crate) struct Holders {
-    /// The last one, and its number, until it gives the lock back.
-    present: Mutex<(Option<Arc<Lock>>, i64)>,
+    /// The current holder, if any, and the last fencing token.
+    current: Mutex<(Option<Arc<Lock>>, i64)>,
     pub(crate) count: Count,
 }
 
 impl Holders {
-    /// Takes the lock again and again.
-    pub(crate) async fn compete(self: Arc<Self>, client: Client, is_over: Arc<AtomicBool>) {
-        while !is_over.load(Ordering::Relaxed) {
+    /// Acquires and releases the lock in a loop.
+    pub(crate) async fn compete(self: Arc<Self>, client: Client, should_stop: Arc<AtomicBool>) {
+        while !should_stop.load(Ordering::Relaxed) {
             let lock = match client.lock(NAME, Duration::from_secs(3)).await {
                 Ok(lock) => Arc::new(lock),
                 Err(error) => {
-                    assert_passing(&error);
+                    assert_transient(&error);
                     continue;
                 }
             };
             self.take(&lock);
             let write = Txn::new()
                 .when(lock.held())
-                .and_then(Op::put("locked", lock.fencing_number().to_string()));
+                .and_then(Op::put("locked", lock.fencing_token().to_string()));
             let work = async {
-                // Whether it succeeds does not matter here; the numbers are checked in the end.
+                // The result does not matter; the fencing tokens are checked separately.
                 let _ = client.txn(write).await;
                 tokio::time::sleep(Duration::from_millis(5)).await;
             };
@@ -44,33 +44,36 @@ impl Holders {
                 () = work => {}
                 () = lock.lost() => {}
             }
-            self.give_back(&lock);
-            let lock = Arc::into_inner(lock).expect("nobody else has it");
+            self.release(&lock);
+            let lock = Arc::into_inner(lock).expect("no other references remain");
             if let Err(error) = lock.unlock().await {
-                assert_passing(&error);
+                assert_transient(&error);
             }
         }
     }
 
     fn take(&self, lock: &Arc<Lock>) {
-        let mut present = self.present.lock().unwrap();
-        if let Some(other) = &present.0 {
-            assert!(other.is_lost(), "two have the lock");
+        let mut current = self.current.lock().unwrap();
+        if let Some(other) = &current.0 {
+            assert!(other.is_lost(), "two clients hold the lock");
         }
-        assert!(lock.fencing_number() > present.1, "the number is old");
-        *present = (Some(lock.clone()), lock.fencing_number());
+        assert!(
+            lock.fencing_token() > current.1,
+            "the fencing token did not increase"
+        );
+        *current = (Some(lock.clone()), lock.fencing_token());
         self.count.fetch_add(1, Ordering::Relaxed);
     }
 
-    fn give_back(&self, lock: &Arc<Lock>) {
-        let mut present = self.present.lock().unwrap();
-        if present.1 == lock.fencing_number() {
-            present.0 = None;
+    fn release(&self, lock: &Arc<Lock>) {
+        let mut current = self.current.lock().unwrap();
+        if current.1 == lock.fencing_token() {
+            current.0 = None;
         }
     }
 }
 
-async fn works(kind: Kind) {
+async fn check_lock(kind: Kind) {
     let (_cluster, client) = servers::start(kind, 1).await;
     let ttl = Duration::from_secs(5);
     let first = client.lock(NAME, ttl).await.unwrap();
@@ -78,7 +81,7 @@ async fn works(kind: Kind) {
         let client = client.clone();
         async move { client.lock(NAME, ttl).await.unwrap() }
     });
-    // The second one stands in the queue.
+    // The second client is queued.
     eventually_async("the second waiter", async || {
         let queue = client
             .list(holdfast_client::Keys::prefix("locks/one/"))
@@ -90,13 +93,16 @@ async fn works(kind: Kind) {
     let held = |lock: &Lock| Txn::new().when(lock.held());
     assert!(client.txn(held(&first)).await.unwrap().succeeded);
 
-    let (number, old) = (first.fencing_number(), held(&first));
+    let (token, old) = (first.fencing_token(), held(&first));
     first.unlock().await.unwrap();
     let second = waiting.await.unwrap();
-    assert!(second.fencing_number() > number);
-    assert!(!client.txn(old).await.unwrap().succeeded, "it is over");
+    assert!(second.fencing_token() > token);
+    assert!(
+        !client.txn(old).await.unwrap().succeeded,
+        "the old lock is no longer held"
+    );
 
-    // Somebody takes the lease away: the holder is told.
+    // The holder notices when another client revokes its lease.
     let lease = second.key().rsplit(|byte| *byte == b'/').next().unwrap();
     let lease = i64::from_str_radix(std::str::from_utf8(lease).unwrap(), 16).unwrap();
     client.lease_revoke(lease).await.unwrap();
@@ -107,17 +113,17 @@ async fn works(kind: Kind) {
 }
 
 #[tokio::test]
-async fn a_lock_goes_to_the_next_and_says_when_it_is_lost() {
-    works(Kind::Holdfast).await;
+async fn lock_is_handed_over_and_reports_its_loss() {
+    check_lock(Kind::Holdfast).await;
 }
 
 #[tokio::test]
-async fn a_lock_of_etcd_goes_to_the_next_and_says_when_it_is_lost() {
-    works(Kind::Etcd).await;
+async fn lock_on_etcd_is_handed_over_and_reports_its_loss() {
+    check_lock(Kind::Etcd).await;
 }
 
 #[tokio::test]
-async fn an_election_tells_who_leads() {
+async fn observe_reports_the_leader() {
     let (_cluster, client) = servers::start(Kind::Holdfast, 1).await;
     let mut leaders = client.observe("elections/e");
     assert_eq!(leaders.next().await, Ok(None));
@@ -137,5 +143,5 @@ async fn an_election_tells_who_leads() {
     first.unlock().await.unwrap();
     let second = second.await.unwrap();
     let leader = client.leader("elections/e").await.unwrap().unwrap();
-    assert_eq!(leader.create_revision, second.fencing_number());
+    assert_eq!(leader.create_revision, second.fencing_token());
 }

@@ -1,11 +1,11 @@
-//! The client with real servers: one node, three whose leader is killed again and again, and the real etcd.
+//! Tests against real servers: a single node, a three-member cluster under leader failures, and etcd.
 //!
-//! `make test-build` provides both servers. `HOLDFAST_BIN` and `ETCD` name other ones.
+//! `make test-build` provides both binaries. `HOLDFAST_BIN` and `ETCD` override their paths.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod controllers;
 mod examples;
-mod kills;
+mod failover;
 mod locks;
 mod proxy;
 mod runtimes;

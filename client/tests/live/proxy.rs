@@ -1,4 +1,4 @@
-//! A way to a server that can be cut.
+//! A TCP proxy that can drop its connections.
 
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
@@ -34,7 +34,7 @@ impl Proxy {
         Proxy { address, cuts }
     }
 
-    /// Cuts all connections. New ones are possible at once.
+    /// Drops all connections. Clients can reconnect immediately.
     pub(crate) fn cut(&self) {
         self.cuts.send_replace(());
     }

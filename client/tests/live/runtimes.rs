@@ -1,4 +1,4 @@
-//! Programs with several runtimes, as those that run tests.
+//! Using one client from several runtimes, as test suites do.
 
 use holdfast_client::Keys;
 use tokio::runtime::Runtime;
@@ -6,7 +6,7 @@ use tokio::runtime::Runtime;
 use crate::servers::{self, Kind};
 
 #[test]
-fn a_client_outlives_the_runtime_that_made_it() {
+fn client_outlives_its_runtime() {
     let first = Runtime::new().unwrap();
     let (cluster, client) = first.block_on(async {
         let (cluster, client) = servers::start(Kind::Holdfast, 1).await;

@@ -1,4 +1,4 @@
-//! Real servers on this machine. etcd and Holdfast take the same flags.
+//! Starts local servers. etcd and Holdfast accept the same flags.
 
 use holdfast_client::Client;
 use holdfast_testkit::Cluster;
@@ -9,7 +9,7 @@ pub(crate) enum Kind {
     Etcd,
 }
 
-/// Starts a cluster with short elections, and connects a client to all of its members.
+/// Starts a cluster with a short election timeout, and connects a client to all members.
 pub(crate) async fn start(kind: Kind, members: usize) -> (Cluster, Client) {
     let mut cluster = Cluster::new(members)
         .election_timeout(500)

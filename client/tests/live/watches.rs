@@ -1,4 +1,4 @@
-//! A watch whose connection is cut again and again tells every change once, and in order.
+//! A watch delivers every event once and in order, even if its connection is dropped repeatedly.
 
 use std::time::Duration;
 
@@ -7,12 +7,12 @@ use holdfast_client::{Client, Keys, Update};
 use super::proxy::Proxy;
 use super::servers::{self, Kind};
 
-/// Watches that are cut at the same time, and how often each of them is.
+/// The number of concurrent watches, and of disconnects for each.
 const WATCHES: usize = 4;
-const CUTS: usize = 250;
+const DISCONNECTS: usize = 250;
 
-/// Reads the numbers that a writer counts up, and cuts the connection after each update.
-async fn read_and_cut(server: String, prefix: &'static str) {
+/// Watches an incrementing counter and drops the connection after each update.
+async fn read_and_disconnect(server: String, prefix: &'static str) {
     let proxy = Proxy::to(&server).await;
     let client = Client::connect(&proxy.address).await.unwrap();
     let mut watch = client.watch(Keys::prefix(prefix)).await.unwrap();
@@ -25,9 +25,10 @@ async fn read_and_cut(server: String, prefix: &'static str) {
         }
     });
     let mut next = 0;
-    for cut in 0..CUTS {
+    for cut in 0..DISCONNECTS {
         let update = tokio::time::timeout(holdfast_testkit::TIMEOUT, watch.next()).await;
-        let update = update.unwrap_or_else(|_| panic!("nothing after {next} and {cut} cuts"));
+        let update = update
+            .unwrap_or_else(|_| panic!("timed out after {next} events and {cut} disconnects"));
         match update.unwrap() {
             Update::Changes(events) => {
                 for event in events {
@@ -36,18 +37,18 @@ async fn read_and_cut(server: String, prefix: &'static str) {
                 }
             }
             Update::Progress(_) => {}
-            state => panic!("nothing was compacted: {state:?}"),
+            state => panic!("unexpected resync: {state:?}"),
         }
         proxy.cut();
     }
     writer.abort();
 }
 
-async fn a_thousand_cuts(kind: Kind) {
+async fn check_repeated_disconnects(kind: Kind) {
     let (cluster, _) = servers::start(kind, 1).await;
     let watches = ["a/", "b/", "c/", "d/"].map(|prefix| {
         let server = cluster.clients[0].replace("http://", "");
-        tokio::spawn(read_and_cut(server, prefix))
+        tokio::spawn(read_and_disconnect(server, prefix))
     });
     assert_eq!(watches.len(), WATCHES);
     for watch in watches {
@@ -56,11 +57,11 @@ async fn a_thousand_cuts(kind: Kind) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_thousand_cuts_neither_lose_nor_double_a_change() {
-    a_thousand_cuts(Kind::Holdfast).await;
+async fn disconnects_neither_lose_nor_duplicate_events() {
+    check_repeated_disconnects(Kind::Holdfast).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_thousand_cuts_neither_lose_nor_double_a_change_of_etcd() {
-    a_thousand_cuts(Kind::Etcd).await;
+async fn disconnects_from_etcd_neither_lose_nor_duplicate_events() {
+    check_repeated_disconnects(Kind::Etcd).await;
 }

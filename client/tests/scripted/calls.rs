@@ -1,33 +1,33 @@
-//! Calls with one answer: what is sent, what is sent again, and to whom.
+//! Unary calls: what is sent, what is retried, and on which member.
 
 use std::time::Duration;
 
 use holdfast_client::{
-    Client, Code, Compare, CompareOp, Error, KeyValue, Keys, List, ListOptions, Op, OpAnswer,
+    Client, Code, Compare, CompareOp, Error, KeyValue, Keys, List, ListOptions, Op, OpResponse,
     Options, Order, Outcome, PutOptions, Txn,
 };
-use holdfast_proto::etcd::etcdserverpb::request_op::Request as OpRequest;
-use holdfast_proto::etcd::etcdserverpb::response_op::Response as OpResponse;
+use holdfast_proto::etcd::etcdserverpb::request_op::Request as WireRequest;
+use holdfast_proto::etcd::etcdserverpb::response_op::Response as WireResponse;
 use holdfast_proto::etcd::etcdserverpb::{
     DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
     ResponseOp, TxnResponse,
 };
 use tonic::Status;
 
-use super::fake::{Asked, Server, header, kv, soon};
+use super::fake::{PendingRequest, Server, header, kv, with_timeout};
 
-/// An address where nobody listens.
-fn nobody() -> String {
+/// Returns an address with no listener.
+fn unused_address() -> String {
     format!("127.0.0.1:{}", holdfast_testkit::free_port())
 }
 
-/// Two members, and a client that asks the first one first.
-async fn two() -> (Server, Server, Client) {
+/// Starts two members, and a client whose next request goes to the first.
+async fn two_members() -> (Server, Server, Client) {
     let (first, second) = (Server::start().await, Server::start().await);
     let client = Client::connect([&first.address, &second.address]);
     let client = client.await.unwrap();
-    // Whoever accepted the connection first has the first turn.
-    let ask = tokio::spawn({
+    // The client starts with whichever member accepted its connection first.
+    let probe = tokio::spawn({
         let client = client.clone();
         async move { client.get("who").await }
     });
@@ -42,7 +42,7 @@ async fn two() -> (Server, Server, Client) {
             false
         }
     };
-    ask.await.unwrap().unwrap();
+    probe.await.unwrap().unwrap();
     if was_first {
         (second, first, client)
     } else {
@@ -51,21 +51,18 @@ async fn two() -> (Server, Server, Client) {
 }
 
 #[tokio::test]
-async fn a_wrong_address_and_a_member_that_is_away_are_different_errors() {
-    let nonsense = Client::connect("not an address").await;
-    assert!(
-        matches!(nonsense, Err(Error::Settings { .. })),
-        "{nonsense:?}"
-    );
+async fn invalid_and_unreachable_endpoints_are_different_errors() {
+    let invalid = Client::connect("not an address").await;
+    assert!(matches!(invalid, Err(Error::Config { .. })), "{invalid:?}");
     assert!(matches!(
         Client::connect("").await,
-        Err(Error::Settings { .. })
+        Err(Error::Config { .. })
     ));
 
-    let address = nobody();
-    let away = Client::connect(&address).await.unwrap_err();
-    assert_eq!(away.outcome(), Outcome::NotDone);
-    let text = away.to_string();
+    let address = unused_address();
+    let unreachable = Client::connect(&address).await.unwrap_err();
+    assert_eq!(unreachable.outcome(), Outcome::NotApplied);
+    let text = unreachable.to_string();
     assert!(
         text.contains(&address) && text.contains("refused"),
         "{text}"
@@ -73,7 +70,7 @@ async fn a_wrong_address_and_a_member_that_is_away_are_different_errors() {
 }
 
 #[tokio::test]
-async fn a_list_sends_its_options_and_returns_the_whole_answer() {
+async fn list_sends_its_options_and_returns_the_full_response() {
     let mut server = Server::start().await;
     let client = server.client().await;
     let options = ListOptions {
@@ -86,13 +83,13 @@ async fn a_list_sends_its_options_and_returns_the_whole_answer() {
     };
     let (list, request) = tokio::join!(client.list_with(Keys::range("a", "c"), options), async {
         let (request, reply) = server.range().await;
-        let answer = RangeResponse {
+        let response = RangeResponse {
             header: header(5),
             kvs: vec![kv("a", 4)],
             more: true,
             count: 9,
         };
-        reply.send(Ok(answer)).unwrap();
+        reply.send(Ok(response)).unwrap();
         request
     });
     let found = KeyValue {
@@ -127,7 +124,10 @@ async fn a_list_sends_its_options_and_returns_the_whole_answer() {
 async fn get_is_linearizable_and_names_one_key() {
     let mut server = Server::start().await;
     let client = server.client().await;
-    let (found, request) = tokio::join!(client.get("a"), server.answer_range(5, vec![kv("a", 4)]));
+    let (found, request) = tokio::join!(
+        client.get("a"),
+        server.respond_to_range(5, vec![kv("a", 4)])
+    );
     assert_eq!(found.unwrap().unwrap().mod_revision, 4);
     let expected = RangeRequest {
         key: "a".into(),
@@ -137,7 +137,7 @@ async fn get_is_linearizable_and_names_one_key() {
 }
 
 #[tokio::test]
-async fn writes_return_the_revision_they_made_and_what_was_there() {
+async fn writes_return_their_revision_and_previous_values() {
     let mut server = Server::start().await;
     let client = server.client().await;
     let options = PutOptions {
@@ -147,11 +147,11 @@ async fn writes_return_the_revision_they_made_and_what_was_there() {
     };
     let (written, request) = tokio::join!(client.put_with("a", "1", options), async {
         let (request, reply) = server.put().await;
-        let answer = PutResponse {
+        let response = PutResponse {
             header: header(6),
             prev_kv: Some(kv("a", 4)),
         };
-        reply.send(Ok(answer)).unwrap();
+        reply.send(Ok(response)).unwrap();
         request
     });
     let written = written.unwrap();
@@ -169,15 +169,15 @@ async fn writes_return_the_revision_they_made_and_what_was_there() {
     assert_eq!(request, expected);
 
     let (deleted, request) = tokio::join!(client.take(Keys::prefix("a")), async {
-        let Asked::Delete(request, reply) = server.asked().await else {
+        let PendingRequest::Delete(request, reply) = server.next_request().await else {
             panic!("no deletion")
         };
-        let answer = DeleteRangeResponse {
+        let response = DeleteRangeResponse {
             header: header(7),
             deleted: 1,
             prev_kvs: vec![kv("a", 6)],
         };
-        reply.send(Ok(answer)).unwrap();
+        reply.send(Ok(response)).unwrap();
         request
     });
     let deleted = deleted.unwrap();
@@ -194,7 +194,7 @@ async fn writes_return_the_revision_they_made_and_what_was_there() {
 }
 
 #[tokio::test]
-async fn a_transaction_keeps_its_branches_and_the_order_of_answers() {
+async fn transaction_preserves_branches_and_response_order() {
     let mut server = Server::start().await;
     let client = server.client().await;
     let txn = Txn::new()
@@ -202,8 +202,8 @@ async fn a_transaction_keeps_its_branches_and_the_order_of_answers() {
         .and_then(Op::get("a"))
         .and_then(Op::put("a", "2"))
         .or_else(Op::delete("a"));
-    let (answer, sent) = tokio::join!(client.txn(txn), async {
-        let Asked::Txn(sent, reply) = server.asked().await else {
+    let (response, sent) = tokio::join!(client.txn(txn), async {
+        let PendingRequest::Txn(sent, reply) = server.next_request().await else {
             panic!("no transaction")
         };
         let range = RangeResponse {
@@ -212,24 +212,24 @@ async fn a_transaction_keeps_its_branches_and_the_order_of_answers() {
             ..RangeResponse::default()
         };
         let responses = [
-            OpResponse::ResponseRange(range),
-            OpResponse::ResponsePut(PutResponse::default()),
+            WireResponse::ResponseRange(range),
+            WireResponse::ResponsePut(PutResponse::default()),
         ];
         let responses = responses.map(|response| ResponseOp {
             response: Some(response),
         });
-        let answer = TxnResponse {
+        let response = TxnResponse {
             header: header(8),
             succeeded: true,
             responses: responses.into(),
         };
-        reply.send(Ok(answer)).unwrap();
+        reply.send(Ok(response)).unwrap();
         sent
     });
-    let answer = answer.unwrap();
-    assert!(answer.succeeded && answer.revision == 8);
-    let [OpAnswer::Get(list), OpAnswer::Put(_)] = &answer.answers[..] else {
-        panic!("{answer:?}")
+    let response = response.unwrap();
+    assert!(response.succeeded && response.revision == 8);
+    let [OpResponse::Get(list), OpResponse::Put(_)] = &response.responses[..] else {
+        panic!("{response:?}")
     };
     assert_eq!(list.kvs[0].mod_revision, 4);
 
@@ -237,11 +237,11 @@ async fn a_transaction_keeps_its_branches_and_the_order_of_answers() {
     let [get, put] = &sent.success[..] else {
         panic!("{sent:?}")
     };
-    assert!(matches!(get.request, Some(OpRequest::RequestRange(_))));
-    assert!(matches!(put.request, Some(OpRequest::RequestPut(_))));
+    assert!(matches!(get.request, Some(WireRequest::RequestRange(_))));
+    assert!(matches!(put.request, Some(WireRequest::RequestPut(_))));
     assert!(matches!(
         sent.failure[0].request,
-        Some(OpRequest::RequestDeleteRange(_))
+        Some(WireRequest::RequestDeleteRange(_))
     ));
 }
 
@@ -250,7 +250,7 @@ async fn compacting_a_compacted_revision_has_its_own_error() {
     let mut server = Server::start().await;
     let client = server.client().await;
     let (error, ()) = tokio::join!(client.compact(3), async {
-        let Asked::Compact(request, reply) = server.asked().await else {
+        let PendingRequest::Compact(request, reply) = server.next_request().await else {
             panic!("no compaction")
         };
         assert_eq!(request.revision, 3);
@@ -261,14 +261,14 @@ async fn compacting_a_compacted_revision_has_its_own_error() {
 }
 
 #[tokio::test]
-async fn a_refusal_is_not_sent_to_another_member() {
-    let (mut first, mut second, client) = two().await;
+async fn rejected_request_is_not_retried() {
+    let (mut first, mut second, client) = two_members().await;
     let message = "etcdserver: key is not provided";
     let (error, ()) = tokio::join!(client.put("", "1"), async {
         let (_, reply) = first.put().await;
         reply.send(Err(Status::invalid_argument(message))).unwrap();
     });
-    let expected = Error::Refused {
+    let expected = Error::Rejected {
         code: Code::InvalidArgument,
         message: message.to_owned(),
     };
@@ -277,18 +277,18 @@ async fn a_refusal_is_not_sent_to_another_member() {
 }
 
 #[tokio::test]
-async fn a_write_whose_outcome_is_unknown_is_not_sent_again() {
-    let (mut first, mut second, client) = two().await;
+async fn write_with_unknown_outcome_is_not_retried() {
+    let (mut first, mut second, client) = two_members().await;
     for failure in [
         Some(Status::unavailable("etcdserver: leader changed")),
         Some(Status::unavailable("etcdserver: request timed out")),
-        // The server ends without an answer.
+        // The server stops without responding.
         None,
     ] {
         let (error, ()) = tokio::join!(client.put("a", "1"), async {
             let (_, reply) = tokio::select! {
-                asked = first.put() => asked,
-                asked = second.put() => asked,
+                request = first.put() => request,
+                request = second.put() => request,
             };
             if let Some(failure) = failure {
                 reply.send(Err(failure)).unwrap();
@@ -301,79 +301,79 @@ async fn a_write_whose_outcome_is_unknown_is_not_sent_again() {
 }
 
 #[tokio::test]
-async fn a_write_that_was_never_proposed_goes_to_another_member() {
+async fn write_that_was_never_proposed_is_retried() {
     for message in [
         "etcdserver: no leader",
         "etcdserver: too many requests",
         "raft proposal dropped",
     ] {
-        let (mut first, mut second, client) = two().await;
+        let (mut first, mut second, client) = two_members().await;
         let (revision, ()) = tokio::join!(client.put("a", "1"), async {
             let (sent, reply) = first.put().await;
             reply.send(Err(Status::unavailable(message))).unwrap();
             let (again, reply) = second.put().await;
             assert_eq!(again, sent);
-            let answer = PutResponse {
+            let response = PutResponse {
                 header: header(6),
                 prev_kv: None,
             };
-            reply.send(Ok(answer)).unwrap();
+            reply.send(Ok(response)).unwrap();
         });
         assert_eq!(revision, Ok(6), "{message}");
     }
 }
 
 #[tokio::test]
-async fn a_read_is_sent_again_whatever_went_wrong() {
-    let (mut first, mut second, client) = two().await;
+async fn read_with_unknown_outcome_is_retried() {
+    let (mut first, mut second, client) = two_members().await;
     let (found, ()) = tokio::join!(client.get("a"), async {
         drop(first.range().await);
-        second.answer_range(5, vec![kv("a", 4)]).await;
+        second.respond_to_range(5, vec![kv("a", 4)]).await;
     });
     assert!(found.unwrap().is_some());
 }
 
 #[tokio::test]
-async fn a_read_that_takes_long_is_also_sent_to_another_member() {
-    let (mut first, mut second, client) = two().await;
+async fn slow_read_is_hedged() {
+    let (mut first, mut second, client) = two_members().await;
     let (found, ()) = tokio::join!(client.get("a"), async {
         let (_, still_waiting) = first.range().await;
-        second.answer_range(5, vec![kv("a", 4)]).await;
+        second.respond_to_range(5, vec![kv("a", 4)]).await;
         drop(still_waiting);
     });
     assert!(found.unwrap().is_some());
 }
 
 #[tokio::test]
-async fn a_read_finds_the_only_member_that_answers() {
+async fn read_finds_the_only_responsive_member() {
     let mut first = Server::start().await;
     let mut second = Server::start().await;
     let mut third = Server::start().await;
     let client = Client::connect([&first.address, &second.address, &third.address]);
     let client = client.await.unwrap();
     let serve = async {
-        let mut unanswered = Vec::new();
+        let mut pending = Vec::new();
         loop {
             let (_, reply) = tokio::select! {
-                asked = first.range() => asked,
-                asked = second.range() => asked,
-                asked = third.range() => asked,
+                request = first.range() => request,
+                request = second.range() => request,
+                request = third.range() => request,
             };
-            if unanswered.len() == 2 {
+            if pending.len() == 2 {
                 reply.send(Ok(RangeResponse::default())).unwrap();
-                return unanswered;
+                return pending;
             }
-            unanswered.push(reply);
+            pending.push(reply);
         }
     };
-    let (found, _unanswered) = soon(async { tokio::join!(client.get("a"), serve) }).await;
+    let (found, _pending) = with_timeout(async { tokio::join!(client.get("a"), serve) }).await;
     assert_eq!(found, Ok(None));
 }
 
 #[tokio::test]
-async fn members_that_are_away_do_not_matter_to_writes() {
+async fn writes_skip_unreachable_members() {
     let mut server = Server::start().await;
-    let endpoints = [nobody(), server.address.clone(), nobody()];
+    let endpoints = [unused_address(), server.address.clone(), unused_address()];
     let client = Client::connect(endpoints).await.unwrap();
     for _ in 0..5 {
         let (revision, ()) = tokio::join!(client.put("a", "1"), async {
@@ -385,7 +385,7 @@ async fn members_that_are_away_do_not_matter_to_writes() {
 }
 
 #[tokio::test]
-async fn a_write_without_an_answer_in_time_has_an_unknown_outcome() {
+async fn timed_out_write_has_an_unknown_outcome() {
     let mut server = Server::start().await;
     let options = Options {
         request_timeout: Duration::from_millis(50),
@@ -397,7 +397,7 @@ async fn a_write_without_an_answer_in_time_has_an_unknown_outcome() {
 }
 
 #[tokio::test]
-async fn a_write_without_a_connection_is_not_done() {
+async fn write_without_a_connection_is_not_applied() {
     // The server has its own runtime: shutting that down also closes the connections, as a kill would.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
@@ -412,13 +412,13 @@ async fn a_write_without_a_connection_is_not_done() {
     let client = options.connect(&server.address).await.unwrap();
     runtime.shutdown_background();
 
-    // The first attempts may still go out on the dying connection.
+    // The first attempts may still be sent on the closing connection.
     for _ in 0..100 {
         match client.put("a", "1").await.unwrap_err().outcome() {
-            Outcome::NotDone => return,
+            Outcome::NotApplied => return,
             Outcome::Unknown => tokio::task::yield_now().await,
-            Outcome::Done => panic!("nobody was there"),
+            Outcome::Applied => panic!("the server is down"),
         }
     }
-    panic!("never found out that the server is gone");
+    panic!("the client never detected that the server is down");
 }

@@ -1,4 +1,4 @@
-//! A server that hands each request to the test, which answers it.
+//! A fake server that passes each request to the test for a response.
 
 use std::time::Duration;
 
@@ -18,50 +18,50 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::{Request, Response, Status, Streaming};
 
-/// The cluster of all scripted servers.
+/// The cluster ID of all fake servers.
 pub(crate) const CLUSTER: u64 = 7;
 
-/// How long a test waits for something that must happen. A request has a deadline of 10 s: that is no help.
-const SOON: Duration = Duration::from_secs(8);
+/// The test timeout. It is shorter than the 10 s request timeout, so that a test cannot pass by waiting for that.
+const TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Fails if something takes so long that it waits for the wrong thing.
-pub(crate) async fn soon<T>(work: impl Future<Output = T>) -> T {
-    let done = tokio::time::timeout(SOON, work).await;
-    done.expect("it waits in vain")
+/// Panics if `work` does not complete within [`TIMEOUT`].
+pub(crate) async fn with_timeout<T>(work: impl Future<Output = T>) -> T {
+    let done = tokio::time::timeout(TIMEOUT, work).await;
+    done.expect("timed out")
 }
 
 pub(crate) type Reply<T> = oneshot::Sender<Result<T, Status>>;
 
-/// A request that waits for the test's answer.
-pub(crate) enum Asked {
+/// A request that is waiting for the test's response.
+pub(crate) enum PendingRequest {
     Range(RangeRequest, Reply<RangeResponse>),
     Put(PutRequest, Reply<PutResponse>),
     Delete(DeleteRangeRequest, Reply<DeleteRangeResponse>),
     Txn(TxnRequest, Reply<TxnResponse>),
     Compact(CompactionRequest, Reply<CompactionResponse>),
-    Watch(WatchEnd),
+    Watch(ServerWatch),
 }
 
-/// The server's side of one watch stream.
-pub(crate) struct WatchEnd {
+/// The server side of a watch stream.
+pub(crate) struct ServerWatch {
     pub(crate) has_leader: Option<String>,
     pub(crate) requests: mpsc::Receiver<WatchRequest>,
-    answers: mpsc::Sender<Result<WatchResponse, Status>>,
+    responses: mpsc::Sender<Result<WatchResponse, Status>>,
 }
 
-impl WatchEnd {
+impl ServerWatch {
     pub(crate) async fn request(&mut self) -> RequestUnion {
         self.requests.recv().await.unwrap().request_union.unwrap()
     }
 
-    pub(crate) async fn answer(&self, answer: WatchResponse) {
-        self.answers.send(Ok(answer)).await.unwrap();
+    pub(crate) async fn send(&self, response: WatchResponse) {
+        self.responses.send(Ok(response)).await.unwrap();
     }
 
-    /// Events, all of one response.
+    /// Sends events in a single response.
     pub(crate) async fn events(&self, events: Vec<Event>) {
         // While a watcher catches up, the header is ahead of the events.
-        self.answer(WatchResponse {
+        self.send(WatchResponse {
             events,
             ..at(1_000)
         })
@@ -69,50 +69,54 @@ impl WatchEnd {
     }
 
     pub(crate) async fn fail(&self, status: Status) {
-        self.answers.send(Err(status)).await.unwrap();
+        self.responses.send(Err(status)).await.unwrap();
     }
 }
 
 pub(crate) struct Server {
     pub(crate) address: String,
-    asked: mpsc::UnboundedReceiver<Asked>,
+    requests: mpsc::UnboundedReceiver<PendingRequest>,
 }
 
 impl Server {
     pub(crate) async fn start() -> Server {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let (sender, asked) = mpsc::unbounded_channel();
+        let (sender, requests) = mpsc::unbounded_channel();
         let service = tonic::transport::Server::builder()
             .add_service(KvServer::new(Fake(sender.clone())))
             .add_service(WatchServer::new(Fake(sender)));
         tokio::spawn(service.serve_with_incoming(TcpListenerStream::new(listener)));
-        Server { address, asked }
+        Server { address, requests }
     }
 
     pub(crate) async fn client(&self) -> Client {
         Options::default().connect(&self.address).await.unwrap()
     }
 
-    /// The next request.
-    pub(crate) async fn asked(&mut self) -> Asked {
-        self.asked.recv().await.unwrap()
+    /// Waits for the next request.
+    pub(crate) async fn next_request(&mut self) -> PendingRequest {
+        self.requests.recv().await.unwrap()
     }
 
-    /// Whether it has been asked nothing since the last request.
+    /// Returns whether no request is pending.
     pub(crate) fn is_idle(&mut self) -> bool {
-        self.asked.try_recv().is_err()
+        self.requests.try_recv().is_err()
     }
 
     pub(crate) async fn range(&mut self) -> (RangeRequest, Reply<RangeResponse>) {
-        match self.asked().await {
-            Asked::Range(request, reply) => (request, reply),
-            _ => panic!("another request than a range"),
+        match self.next_request().await {
+            PendingRequest::Range(request, reply) => (request, reply),
+            _ => panic!("expected a range request"),
         }
     }
 
-    /// Answers a range with these keys at a revision.
-    pub(crate) async fn answer_range(&mut self, revision: i64, kvs: Vec<KeyValue>) -> RangeRequest {
+    /// Responds to a range request with these keys at a revision.
+    pub(crate) async fn respond_to_range(
+        &mut self,
+        revision: i64,
+        kvs: Vec<KeyValue>,
+    ) -> RangeRequest {
         let (request, reply) = self.range().await;
         let _ = reply.send(Ok(RangeResponse {
             header: header(revision),
@@ -124,16 +128,16 @@ impl Server {
     }
 
     pub(crate) async fn put(&mut self) -> (PutRequest, Reply<PutResponse>) {
-        match self.asked().await {
-            Asked::Put(request, reply) => (request, reply),
-            _ => panic!("another request than a put"),
+        match self.next_request().await {
+            PendingRequest::Put(request, reply) => (request, reply),
+            _ => panic!("expected a put request"),
         }
     }
 
-    /// A new stream, and what its watcher wants.
-    pub(crate) async fn watch(&mut self) -> (WatchEnd, WatchCreateRequest) {
-        let Asked::Watch(mut end) = self.asked().await else {
-            panic!("another request than a watch")
+    /// Waits for a new watch stream and its create request.
+    pub(crate) async fn watch(&mut self) -> (ServerWatch, WatchCreateRequest) {
+        let PendingRequest::Watch(mut end) = self.next_request().await else {
+            panic!("expected a watch request")
         };
         let RequestUnion::CreateRequest(create) = end.request().await else {
             panic!("no create request")
@@ -141,14 +145,14 @@ impl Server {
         (end, create)
     }
 
-    /// The same, and accepts the watcher.
-    pub(crate) async fn accept_watch(&mut self) -> (WatchEnd, WatchCreateRequest) {
+    /// Like [`Server::watch`], and also confirms the creation.
+    pub(crate) async fn accept_watch(&mut self) -> (ServerWatch, WatchCreateRequest) {
         let (end, create) = self.watch().await;
         let created = WatchResponse {
             created: true,
             ..at(create.start_revision - 1)
         };
-        end.answer(created).await;
+        end.send(created).await;
         (end, create)
     }
 }
@@ -161,7 +165,7 @@ pub(crate) fn header(revision: i64) -> Option<ResponseHeader> {
     })
 }
 
-/// An answer without events, which reports progress.
+/// Returns a progress notification.
 pub(crate) fn at(revision: i64) -> WatchResponse {
     WatchResponse {
         header: header(revision),
@@ -192,19 +196,19 @@ pub(crate) fn delete_event(key: &'static str, revision: i64) -> Event {
     }
 }
 
-struct Fake(mpsc::UnboundedSender<Asked>);
+struct Fake(mpsc::UnboundedSender<PendingRequest>);
 
 impl Fake {
-    /// Has the test answer.
-    async fn ask<M, T>(
+    /// Passes a request to the test and waits for its response.
+    async fn forward<M, T>(
         &self,
         request: Request<M>,
-        asked: fn(M, Reply<T>) -> Asked,
+        wrap: fn(M, Reply<T>) -> PendingRequest,
     ) -> Result<Response<T>, Status> {
-        let (reply, answer) = oneshot::channel();
-        let _ = self.0.send(asked(request.into_inner(), reply));
-        match answer.await {
-            Ok(answer) => answer.map(Response::new),
+        let (reply, response) = oneshot::channel();
+        let _ = self.0.send(wrap(request.into_inner(), reply));
+        match response.await {
+            Ok(response) => response.map(Response::new),
             // The test has dropped the request.
             Err(_) => Err(Status::unavailable("etcdserver: server stopped")),
         }
@@ -219,7 +223,7 @@ impl Kv for Fake {
         &self,
         request: Request<RangeRequest>,
     ) -> Result<Response<RangeResponse>, Status> {
-        self.ask(request, Asked::Range).await
+        self.forward(request, PendingRequest::Range).await
     }
 
     async fn range_stream(
@@ -230,25 +234,25 @@ impl Kv for Fake {
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
-        self.ask(request, Asked::Put).await
+        self.forward(request, PendingRequest::Put).await
     }
 
     async fn delete_range(
         &self,
         request: Request<DeleteRangeRequest>,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
-        self.ask(request, Asked::Delete).await
+        self.forward(request, PendingRequest::Delete).await
     }
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
-        self.ask(request, Asked::Txn).await
+        self.forward(request, PendingRequest::Txn).await
     }
 
     async fn compact(
         &self,
         request: Request<CompactionRequest>,
     ) -> Result<Response<CompactionResponse>, Status> {
-        self.ask(request, Asked::Compact).await
+        self.forward(request, PendingRequest::Compact).await
     }
 }
 
@@ -264,11 +268,11 @@ impl Watch for Fake {
         let has_leader = has_leader.map(|value| value.to_str().unwrap().to_owned());
         let mut stream = request.into_inner();
         let (seen, requests) = mpsc::channel(8);
-        let (answers, out) = mpsc::channel(8);
-        let _ = self.0.send(Asked::Watch(WatchEnd {
+        let (responses, out) = mpsc::channel(8);
+        let _ = self.0.send(PendingRequest::Watch(ServerWatch {
             has_leader,
             requests,
-            answers,
+            responses,
         }));
         tokio::spawn(async move {
             while let Ok(Some(request)) = stream.message().await {

@@ -1,7 +1,7 @@
-//! The client against servers whose answers a test writes: what it sends, and in which order.
+//! Tests against scripted fake servers: which requests the client sends, and in what order.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod calls;
 mod fake;
-mod silent;
+mod unresponsive;
 mod watches;

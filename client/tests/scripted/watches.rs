@@ -1,10 +1,10 @@
-//! Watches: what is told, where they go on after a break, and what they say if they cannot.
+//! Watches: delivery, resuming after a disconnect, and resyncing when that is impossible.
 
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use holdfast_client::{
-    Client, Code, Error, Event, EventType, Keys, Update, Watch, WatchOptions, Why,
+    Client, Code, Error, Event, EventType, Keys, ResyncReason, Update, Watch, WatchOptions,
 };
 use holdfast_proto::etcd::etcdserverpb::watch_request::RequestUnion;
 use holdfast_proto::etcd::etcdserverpb::{
@@ -12,29 +12,31 @@ use holdfast_proto::etcd::etcdserverpb::{
 };
 use tonic::Status;
 
-use super::fake::{CLUSTER, Server, WatchEnd, at, delete_event, header, kv, put_event, soon};
+use super::fake::{
+    CLUSTER, Server, ServerWatch, at, delete_event, header, kv, put_event, with_timeout,
+};
 
-/// A watch of `a/` that begins after revision 10, and the server's side of it.
-async fn watch(server: &mut Server) -> (Watch, WatchEnd) {
+/// Opens a watch on `a/` after revision 10, and returns it with its server side.
+async fn watch(server: &mut Server) -> (Watch, ServerWatch) {
     let client = server.client().await;
     let (watch, _) = tokio::join!(
         client.watch(Keys::prefix("a/")),
-        server.answer_range(10, Vec::new())
+        server.respond_to_range(10, Vec::new())
     );
     let mut watch = watch.unwrap();
     let end = accept(&mut watch, server).await.0;
     (watch, end)
 }
 
-/// Lets a watch connect.
-async fn accept(watch: &mut Watch, server: &mut Server) -> (WatchEnd, WatchCreateRequest) {
+/// Drives a watch until it has connected.
+async fn accept(watch: &mut Watch, server: &mut Server) -> (ServerWatch, WatchCreateRequest) {
     tokio::select! {
-        update = watch.next() => panic!("nothing has happened, but it told {update:?}"),
+        update = watch.next() => panic!("unexpected update: {update:?}"),
         accepted = server.accept_watch() => accepted,
     }
 }
 
-/// The revisions of the next update, which must be changes.
+/// Returns the revisions of the next update, which must contain events.
 async fn changes(watch: &mut Watch) -> Vec<i64> {
     match watch.next().await.unwrap() {
         Update::Changes(events) => events.iter().map(|event| event.kv.mod_revision).collect(),
@@ -42,14 +44,14 @@ async fn changes(watch: &mut Watch) -> Vec<i64> {
     }
 }
 
-/// The cluster says that it still has the change that was told last.
+/// Responds to the history check, confirming that the last delivered event still exists.
 async fn confirm(server: &mut Server, revision: i64, key: &'static str, at: i64) {
-    let request = server.answer_range(revision, vec![kv(key, at)]).await;
+    let request = server.respond_to_range(revision, vec![kv(key, at)]).await;
     assert_eq!((&request.key[..], request.revision), (key.as_bytes(), at));
 }
 
 #[tokio::test]
-async fn a_watch_begins_after_the_revision_that_the_cluster_had() {
+async fn watch_starts_after_the_current_revision() {
     let mut server = Server::start().await;
     let client = server.client().await;
     let options = WatchOptions {
@@ -57,11 +59,11 @@ async fn a_watch_begins_after_the_revision_that_the_cluster_had() {
         no_delete: true,
         ..WatchOptions::default()
     };
-    let (watch, asked) = tokio::join!(
+    let (watch, request) = tokio::join!(
         client.watch_with(Keys::prefix("a/"), options),
-        server.answer_range(10, Vec::new())
+        server.respond_to_range(10, Vec::new())
     );
-    assert!(!asked.serializable, "the answer may be old");
+    assert!(!request.serializable, "the read must be linearizable");
     let mut watch = watch.unwrap();
     assert_eq!(watch.revision(), 10);
     let (end, create) = accept(&mut watch, &mut server).await;
@@ -80,7 +82,7 @@ async fn a_watch_begins_after_the_revision_that_the_cluster_had() {
 }
 
 #[tokio::test]
-async fn changes_and_bookmarks_are_told_as_they_come() {
+async fn events_and_progress_notifications_are_delivered() {
     let mut server = Server::start().await;
     let (mut watch, end) = watch(&mut server).await;
     end.events(vec![put_event("a/1", 11), delete_event("a/1", 13)])
@@ -101,7 +103,7 @@ async fn changes_and_bookmarks_are_told_as_they_come() {
         end.request().await,
         RequestUnion::ProgressRequest(_)
     ));
-    end.answer(WatchResponse {
+    end.send(WatchResponse {
         watch_id: -1,
         ..at(15)
     })
@@ -111,18 +113,22 @@ async fn changes_and_bookmarks_are_told_as_they_come() {
 }
 
 #[tokio::test]
-async fn a_revision_in_pieces_is_told_when_it_is_whole() {
+async fn fragmented_revision_is_delivered_once_complete() {
     let mut server = Server::start().await;
     let (mut watch, end) = watch(&mut server).await;
-    let piece = |events| WatchResponse {
+    let fragment = |events| WatchResponse {
         events,
         fragment: true,
         ..at(1_000)
     };
-    end.answer(piece(vec![put_event("a/1", 11), put_event("a/1", 12)]))
+    end.send(fragment(vec![put_event("a/1", 11), put_event("a/1", 12)]))
         .await;
-    assert_eq!(changes(&mut watch).await, [11], "the other may go on");
-    end.answer(piece(vec![put_event("a/2", 12)])).await;
+    assert_eq!(
+        changes(&mut watch).await,
+        [11],
+        "revision 12 may be incomplete"
+    );
+    end.send(fragment(vec![put_event("a/2", 12)])).await;
     assert!(watch.next().now_or_never().is_none());
     end.events(vec![put_event("a/3", 12), put_event("a/3", 13)])
         .await;
@@ -130,11 +136,11 @@ async fn a_revision_in_pieces_is_told_when_it_is_whole() {
 }
 
 #[tokio::test]
-async fn after_a_break_it_goes_on_with_the_first_revision_that_was_not_whole() {
+async fn watch_resumes_at_the_first_incomplete_revision() {
     let mut server = Server::start().await;
     let (mut watch, end) = watch(&mut server).await;
     end.events(vec![put_event("a/1", 12)]).await;
-    end.answer(WatchResponse {
+    end.send(WatchResponse {
         events: vec![put_event("a/1", 13)],
         fragment: true,
         ..at(13)
@@ -143,32 +149,32 @@ async fn after_a_break_it_goes_on_with_the_first_revision_that_was_not_whole() {
     end.fail(Status::unavailable("etcdserver: no leader")).await;
     assert_eq!(changes(&mut watch).await, [12]);
 
-    let (told, create) = tokio::join!(changes(&mut watch), async {
+    let (delivered, create) = tokio::join!(changes(&mut watch), async {
         confirm(&mut server, 14, "a/1", 12).await;
         let (end, create) = server.accept_watch().await;
-        // A member that lags behind may tell what it has not told yet.
+        // A lagging member may resend events that were already delivered.
         end.events(vec![put_event("a/1", 12)]).await;
         end.events(vec![put_event("a/1", 13), put_event("a/2", 13)])
             .await;
         create
     });
     assert_eq!(create.start_revision, 13);
-    assert_eq!(told, [13, 13]);
+    assert_eq!(delivered, [13, 13]);
 }
 
 #[tokio::test]
-async fn work_that_has_begun_goes_on_if_the_future_is_dropped() {
+async fn reconnect_continues_if_the_future_is_dropped() {
     let mut server = Server::start().await;
     let (mut watch, end) = watch(&mut server).await;
     drop(end);
-    // No single call of `next` lasts long enough to connect again.
+    // No single call to `next` lasts long enough to reconnect.
     let connect = async {
-        server.answer_range(10, Vec::new()).await;
+        server.respond_to_range(10, Vec::new()).await;
         let (end, _) = server.accept_watch().await;
         end.events(vec![put_event("a/1", 11)]).await;
         end
     };
-    let impatient = async {
+    let polling = async {
         loop {
             let next = tokio::time::timeout(Duration::from_millis(1), watch.next());
             if let Ok(update) = next.await {
@@ -176,12 +182,12 @@ async fn work_that_has_begun_goes_on_if_the_future_is_dropped() {
             }
         }
     };
-    let (update, _end) = tokio::join!(impatient, connect);
+    let (update, _end) = tokio::join!(polling, connect);
     assert!(matches!(update, Ok(Update::Changes(_))), "{update:?}");
 }
 
-/// Breaks a watch and answers its question, which must lead to a state.
-async fn gap(answer: Result<RangeResponse, Status>, expected: Why) {
+/// Disconnects a watch, sends `response` to its history check, and expects a resync.
+async fn assert_resync(response: Result<RangeResponse, Status>, expected: ResyncReason) {
     let mut server = Server::start().await;
     let (mut watch, end) = watch(&mut server).await;
     end.events(vec![put_event("a/1", 12)]).await;
@@ -189,49 +195,70 @@ async fn gap(answer: Result<RangeResponse, Status>, expected: Why) {
     drop(end);
     let (update, ()) = tokio::join!(watch.next(), async {
         let (_, reply) = server.range().await;
-        reply.send(answer).unwrap();
-        let list = server.answer_range(8, vec![kv("a/2", 5)]).await;
+        reply.send(response).unwrap();
+        let list = server.respond_to_range(8, vec![kv("a/2", 5)]).await;
         assert_eq!(
             (&list.key[..], &list.range_end[..]),
             (&b"a/"[..], &b"a0"[..])
         );
     });
-    let Update::State { revision, kvs, why } = update.unwrap() else {
+    let Update::State {
+        revision,
+        kvs,
+        reason,
+    } = update.unwrap()
+    else {
         panic!("no state")
     };
-    assert_eq!((revision, kvs[0].mod_revision, why), (8, 5, expected));
-    // It goes on from there, although that is further back.
+    assert_eq!((revision, kvs[0].mod_revision, reason), (8, 5, expected));
+    // The watch resumes from the listed revision, even though it is lower.
     let (_, create) = accept(&mut watch, &mut server).await;
     assert_eq!(create.start_revision, 9);
 }
 
 #[tokio::test]
-async fn another_history_is_noticed() {
-    let answer = |header, kvs| RangeResponse {
+async fn replaced_history_triggers_a_resync() {
+    let response = |header, kvs| RangeResponse {
         header,
         kvs,
         ..RangeResponse::default()
     };
-    // The store was never that far.
+    // The store has not reached the revision.
     let future = "etcdserver: mvcc: required revision is a future revision";
-    gap(Err(Status::out_of_range(future)), Why::Replaced).await;
-    // It is further by now, but another change has the revision of the last one that was told.
-    gap(Ok(answer(header(20), vec![kv("a/1", 3)])), Why::Replaced).await;
-    gap(Ok(answer(header(20), Vec::new())), Why::Replaced).await;
-    // Another cluster answers at the same address.
+    assert_resync(
+        Err(Status::out_of_range(future)),
+        ResyncReason::HistoryReplaced,
+    )
+    .await;
+    // The store is past the revision, but it holds a different change than the one delivered.
+    assert_resync(
+        Ok(response(header(20), vec![kv("a/1", 3)])),
+        ResyncReason::HistoryReplaced,
+    )
+    .await;
+    assert_resync(
+        Ok(response(header(20), Vec::new())),
+        ResyncReason::HistoryReplaced,
+    )
+    .await;
+    // A different cluster is at the same address.
     let other = ResponseHeader {
         cluster_id: CLUSTER + 1,
         revision: 20,
         ..ResponseHeader::default()
     };
-    gap(Ok(answer(Some(other), vec![kv("a/1", 12)])), Why::Replaced).await;
+    assert_resync(
+        Ok(response(Some(other), vec![kv("a/1", 12)])),
+        ResyncReason::HistoryReplaced,
+    )
+    .await;
 }
 
 #[tokio::test]
-async fn a_watch_that_a_compaction_has_overtaken_tells_the_state() {
+async fn compaction_triggers_a_resync() {
     let mut server = Server::start().await;
     let (mut watch, end) = watch(&mut server).await;
-    end.answer(WatchResponse {
+    end.send(WatchResponse {
         canceled: true,
         compact_revision: 40,
         ..at(50)
@@ -247,18 +274,26 @@ async fn a_watch_that_a_compaction_has_overtaken_tells_the_state() {
             count: 2,
         };
         reply.send(Ok(page)).unwrap();
-        let second = server.answer_range(51, vec![kv("a/2", 46)]).await;
+        let second = server.respond_to_range(51, vec![kv("a/2", 46)]).await;
         assert_eq!((first.revision, second.revision), (0, 50));
         assert_eq!(&second.key[..], b"a/1\0");
     });
-    let Update::State { revision, kvs, why } = update.unwrap() else {
+    let Update::State {
+        revision,
+        kvs,
+        reason,
+    } = update.unwrap()
+    else {
         panic!("no state")
     };
-    assert_eq!((revision, kvs.len(), why), (50, 2, Why::Compacted));
+    assert_eq!(
+        (revision, kvs.len(), reason),
+        (50, 2, ResyncReason::Compacted)
+    );
 }
 
 #[tokio::test]
-async fn a_list_goes_on_if_a_page_is_too_long_or_its_history_is_gone() {
+async fn list_recovers_from_oversized_pages_and_lost_history() {
     let mut server = Server::start().await;
     let client = server.client().await;
     let mut watch = client.list_and_watch(Keys::prefix("a/"));
@@ -280,10 +315,10 @@ async fn a_list_goes_on_if_a_page_is_too_long_or_its_history_is_gone() {
         let (_, reply) = server.range().await;
         let future = "etcdserver: mvcc: required revision is a future revision";
         reply.send(Err(Status::out_of_range(future))).unwrap();
-        let again = server.answer_range(20, vec![kv("a/2", 9)]).await;
+        let again = server.respond_to_range(20, vec![kv("a/2", 9)]).await;
         assert_eq!((&again.key[..], again.revision), (&b"a/"[..], 0));
     };
-    let (update, ()) = soon(async { tokio::join!(watch.next(), serve) }).await;
+    let (update, ()) = with_timeout(async { tokio::join!(watch.next(), serve) }).await;
     let Update::State { revision, kvs, .. } = update.unwrap() else {
         panic!("no state")
     };
@@ -291,32 +326,32 @@ async fn a_list_goes_on_if_a_page_is_too_long_or_its_history_is_gone() {
 }
 
 #[tokio::test]
-async fn a_member_without_room_for_a_watch_does_not_end_it() {
+async fn watch_retries_if_a_member_is_at_capacity() {
     let mut server = Server::start().await;
     let client = server.client().await;
-    let (watch, _) = tokio::join!(client.watch("a"), server.answer_range(10, Vec::new()));
+    let (watch, _) = tokio::join!(client.watch("a"), server.respond_to_range(10, Vec::new()));
     let mut watch = watch.unwrap();
-    let (told, _end) = tokio::join!(changes(&mut watch), async {
+    let (delivered, _end) = tokio::join!(changes(&mut watch), async {
         for _ in 0..2 {
             let (end, _) = server.watch().await;
             let full = Status::resource_exhausted("holdfast: too many watch streams are open");
             end.fail(full).await;
-            server.answer_range(10, Vec::new()).await;
+            server.respond_to_range(10, Vec::new()).await;
         }
         let (end, _) = server.accept_watch().await;
         end.events(vec![put_event("a", 11)]).await;
         end
     });
-    assert_eq!(told, [11]);
+    assert_eq!(delivered, [11]);
 }
 
 #[tokio::test]
-async fn watches_that_nobody_reads_hold_up_nothing_else() {
+async fn unread_watches_do_not_block_other_requests() {
     let mut server = Server::start().await;
     let client = server.client().await;
     let mut unread = Vec::new();
     for _ in 0..5 {
-        let (watch, _) = tokio::join!(client.watch("a"), server.answer_range(10, Vec::new()));
+        let (watch, _) = tokio::join!(client.watch("a"), server.respond_to_range(10, Vec::new()));
         let mut watch = watch.unwrap();
         let (end, _) = accept(&mut watch, &mut server).await;
         for revision in 11..17 {
@@ -326,15 +361,15 @@ async fn watches_that_nobody_reads_hold_up_nothing_else() {
         }
         unread.push((watch, end));
     }
-    // While these go on, the events fill whatever room the connection has.
+    // Meanwhile, the unread events fill the connection's flow control windows.
     for _ in 0..500 {
-        let (found, _) = tokio::join!(client.get("b"), server.answer_range(20, Vec::new()));
+        let (found, _) = tokio::join!(client.get("b"), server.respond_to_range(20, Vec::new()));
         assert_eq!(found, Ok(None));
     }
 }
 
 #[tokio::test]
-async fn a_start_that_the_store_has_not_reached_is_another_history() {
+async fn future_start_revision_triggers_a_resync() {
     let mut server = Server::start().await;
     let client = server.client().await;
     let options = WatchOptions {
@@ -343,41 +378,48 @@ async fn a_start_that_the_store_has_not_reached_is_another_history() {
     };
     let (watch, _) = tokio::join!(
         client.watch_with("a", options),
-        server.answer_range(10, Vec::new())
+        server.respond_to_range(10, Vec::new())
     );
     let mut watch = watch.unwrap();
-    let (update, _) = tokio::join!(watch.next(), server.answer_range(10, Vec::new()));
-    let why = Why::Replaced;
+    let (update, _) = tokio::join!(watch.next(), server.respond_to_range(10, Vec::new()));
+    let reason = ResyncReason::HistoryReplaced;
     let kvs = Vec::new();
     let revision = 10;
-    assert_eq!(update, Ok(Update::State { revision, kvs, why }));
+    assert_eq!(
+        update,
+        Ok(Update::State {
+            revision,
+            kvs,
+            reason
+        })
+    );
 }
 
 #[tokio::test]
-async fn who_may_not_read_the_keys_is_told_so_and_may_try_again() {
+async fn permission_denied_is_returned_and_can_be_retried() {
     let mut server = Server::start().await;
     let client = server.client().await;
     let mut watch = client.list_and_watch(Keys::prefix("a/"));
-    let (refused, ()) = tokio::join!(watch.next(), async {
+    let (rejected, ()) = tokio::join!(watch.next(), async {
         let (_, reply) = server.range().await;
         let denied = Status::permission_denied("etcdserver: permission denied");
         reply.send(Err(denied)).unwrap();
     });
     assert!(
         matches!(
-            &refused,
-            Err(Error::Refused {
+            &rejected,
+            Err(Error::Rejected {
                 code: Code::PermissionDenied,
                 ..
             })
         ),
-        "{refused:?}"
+        "{rejected:?}"
     );
-    let (update, _) = tokio::join!(watch.next(), server.answer_range(9, Vec::new()));
+    let (update, _) = tokio::join!(watch.next(), server.respond_to_range(9, Vec::new()));
     assert!(matches!(
         update,
         Ok(Update::State {
-            why: Why::Beginning,
+            reason: ResyncReason::Initial,
             ..
         })
     ));
@@ -392,7 +434,7 @@ async fn dropping_a_watch_ends_its_stream() {
 }
 
 #[tokio::test]
-async fn a_cache_is_ready_after_one_list_and_tells_what_it_cannot_read() {
+async fn cache_syncs_with_one_list_and_reports_undecodable_values() {
     let mut server = Server::start().await;
     let client: Client = server.client().await;
     let pod = |key, revision, value: &'static str| holdfast_proto::etcd::mvccpb::KeyValue {
@@ -401,13 +443,13 @@ async fn a_cache_is_ready_after_one_list_and_tells_what_it_cannot_read() {
     };
     let (cache, _) = tokio::join!(
         client.cache::<u32>("a/"),
-        server.answer_range(10, vec![pod("a/good", 4, "7"), pod("a/bad", 5, "x")])
+        server.respond_to_range(10, vec![pod("a/good", 4, "7"), pod("a/bad", 5, "x")])
     );
     let cache = cache.unwrap();
     assert_eq!(**cache.get("good").unwrap().unwrap(), 7);
     let bad = cache.get("bad").unwrap_err();
     assert!(
-        matches!(&bad, Error::Invalid { key, .. } if key == "a/bad"),
+        matches!(&bad, Error::InvalidValue { key, .. } if key == "a/bad"),
         "{bad}"
     );
     assert_eq!(cache.get("none"), Ok(None));
@@ -429,37 +471,40 @@ async fn a_cache_is_ready_after_one_list_and_tells_what_it_cannot_read() {
     assert_eq!(**now.get("bad").unwrap().unwrap(), 8);
     assert_eq!(before.len(), 2, "a view never changes");
 
-    // Somebody waits for more: progress is asked for.
+    // Waiting for a later revision triggers a progress request.
     let mut end = end;
     let (view, ()) = tokio::join!(cache.at(20), async {
         end.request().await;
-        end.answer(at(20)).await;
+        end.send(at(20)).await;
     });
     assert_eq!(view.unwrap().revision(), 20);
 }
 
 #[tokio::test]
-async fn a_cache_forgets_a_refusal_when_it_may_read_again() {
+async fn cache_recovers_when_permission_is_restored() {
     let mut server = Server::start().await;
     let client = server.client().await;
     let (cache, _) = tokio::join!(
         client.cache::<u32>("a/"),
-        server.answer_range(10, Vec::new())
+        server.respond_to_range(10, Vec::new())
     );
     let cache = cache.unwrap();
     drop(server.accept_watch().await);
     let (_, reply) = server.range().await;
     let denied = Status::permission_denied("etcdserver: permission denied");
     reply.send(Err(denied)).unwrap();
-    let refused = cache.at(20).await;
-    assert!(matches!(refused, Err(Error::Refused { .. })), "{refused:?}");
+    let rejected = cache.at(20).await;
+    assert!(
+        matches!(rejected, Err(Error::Rejected { .. })),
+        "{rejected:?}"
+    );
 
-    server.answer_range(10, Vec::new()).await;
+    server.respond_to_range(10, Vec::new()).await;
     let (mut end, _) = server.accept_watch().await;
     let progress = async {
         end.request().await;
-        end.answer(at(20)).await;
+        end.send(at(20)).await;
     };
-    let (view, ()) = soon(async { tokio::join!(cache.at(20), progress) }).await;
+    let (view, ()) = with_timeout(async { tokio::join!(cache.at(20), progress) }).await;
     assert_eq!(view.unwrap().revision(), 20);
 }

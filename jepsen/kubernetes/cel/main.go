@@ -1,8 +1,8 @@
-// Asks Kubernetes' own CEL about many expressions, and prints its answers as lines of JSON, for server/machinery/tests/cel.
+// Evaluates expressions with Kubernetes' CEL environment, and prints the results as JSON Lines for server/machinery/tests/cel.
 //
 // usage: cel SUBJECT SEED COUNT
 //
-// The expressions are Google's conformance cases, those in the tests of upstream's libraries, and COUNT random ones about the
+// The expressions are Google's conformance cases, those in the tests of upstream's libraries, and COUNT random ones over the
 // object in the file SUBJECT.
 package main
 
@@ -29,7 +29,7 @@ import (
 	"k8s.io/apiserver/pkg/cel/environment"
 )
 
-type answer = map[string]any
+type result = map[string]any
 
 type oracle struct {
 	base   *environment.EnvSet
@@ -48,11 +48,11 @@ func must[T any](value T, err error) T {
 
 func main() {
 	var subject map[string]any
-	var written v1.JSONSchemaProps
+	var external v1.JSONSchemaProps
 	var internal apiextensions.JSONSchemaProps
 	must(0, yaml.Unmarshal(must(os.ReadFile(os.Args[1])), &subject))
-	must(0, json.Unmarshal(must(json.Marshal(subject["schema"])), &written))
-	must(0, v1.Convert_v1_JSONSchemaProps_To_apiextensions_JSONSchemaProps(&written, &internal, nil))
+	must(0, json.Unmarshal(must(json.Marshal(subject["schema"])), &external))
+	must(0, v1.Convert_v1_JSONSchemaProps_To_apiextensions_JSONSchemaProps(&external, &internal, nil))
 	o := oracle{base: environment.MustBaseEnvSet(version.MajorMinor(1, 36)), schema: must(schema.NewStructural(&internal))}
 	o.self = model.SchemaDeclType(o.schema, false).MaybeAssignTypeName("selfType")
 	o.value = rules.UnstructuredToVal(subject["self"], o.schema)
@@ -64,58 +64,58 @@ func main() {
 
 	out := json.NewEncoder(os.Stdout)
 	out.SetEscapeHTML(false)
-	tell := func(one answer) { must(0, out.Encode(one)) }
-	o.conformance(tell)
-	o.harvest(tell)
+	emit := func(item result) { must(0, out.Encode(item)) }
+	o.conformance(emit)
+	o.upstreamCases(emit)
 	for _, text := range subject["expressions"].([]any) {
-		tell(o.ask(text.(string)))
+		emit(o.evaluate(text.(string)))
 	}
-	maker := newMaker(&o, int64(must(strconv.Atoi(os.Args[2]))))
+	generator := newGenerator(&o, int64(must(strconv.Atoi(os.Args[2]))))
 	for range must(strconv.Atoi(os.Args[3])) {
-		tell(o.ask(maker.any()))
+		emit(o.evaluate(generator.any()))
 	}
 }
 
-var earlyEnd = regexp.MustCompile(`(?s)(\{[^}]*,[^}]*\}|transformMapEntry).*\.(all|exists)`)
+var shortCircuits = regexp.MustCompile(`(?s)(\{[^}]*,[^}]*\}|transformMapEntry).*\.(all|exists)`)
 var objectName = regexp.MustCompile(`selfType(\.[@\w]+)*`)
 
-func (o *oracle) ask(text string) (told answer) {
+func (o *oracle) evaluate(text string) (res result) {
 	// Upstream panics on a few expressions, such as [?dyn(1)].
 	defer func() {
 		if recover() != nil {
-			told = answer{}
+			res = result{}
 		}
 	}()
-	told = answer{"text": text}
+	res = result{"text": text}
 	tree, issues := o.env.Compile(text)
 	if issues.Err() != nil {
-		told["refused"] = objectName.ReplaceAllString(issues.String(), "object")
-		return told
+		res["refused"] = objectName.ReplaceAllString(issues.String(), "object")
+		return res
 	}
 	program, err := o.env.Program(tree)
 	if err != nil {
-		told["refused"] = err.Error()
-		return told
+		res["refused"] = err.Error()
+		return res
 	}
-	told["type"] = objectName.ReplaceAllString(cel.FormatCELType(tree.OutputType()), "object")
-	// Only rules have estimates, and they must be of type bool. What is around the text costs 20.
-	ruled := *o.schema
-	ruled.XValidations = v1.ValidationRules{{Rule: "[" + text + "\n] == []"}}
-	told["estimate"] = must(rules.Compile(&ruled, o.self, 1000000, o.base, rules.NewExpressionsEnvLoader()))[0].MaxCost
+	res["type"] = objectName.ReplaceAllString(cel.FormatCELType(tree.OutputType()), "object")
+	// Only rules have cost estimates, and they must be of type bool. The wrapper around the expression costs 20.
+	withRule := *o.schema
+	withRule.XValidations = v1.ValidationRules{{Rule: "[" + text + "\n] == []"}}
+	res["estimate"] = must(rules.Compile(&withRule, o.self, 1000000, o.base, rules.NewExpressionsEnvLoader()))[0].MaxCost
 	value, details, err := program.Eval(map[string]any{"self": o.value})
 	if err != nil {
-		told["error"] = err.Error()
-		return told
+		res["error"] = err.Error()
+		return res
 	}
-	told["value"], told["cost"] = plain(value), *details.ActualCost()
-	// Go's maps have no order, so a loop that ends early has no certain cost.
-	if earlyEnd.MatchString(text) {
-		delete(told, "cost")
+	res["value"], res["cost"] = toJSON(value), *details.ActualCost()
+	// Go's maps are unordered, so the cost of a loop that short-circuits is nondeterministic.
+	if shortCircuits.MatchString(text) {
+		delete(res, "cost")
 	}
-	return told
+	return res
 }
 
-func shown(value ref.Val) string {
+func stringify(value ref.Val) string {
 	switch value.(type) {
 	case types.String, types.Bool, types.Int, types.Uint, types.Double, types.Duration, types.Timestamp, *types.Type, declared.IP, declared.CIDR:
 		return fmt.Sprint(value.ConvertToType(types.StringType).Value())
@@ -123,8 +123,8 @@ func shown(value ref.Val) string {
 	return value.Type().TypeName()
 }
 
-// A value as Holdfast's Program::run gives it.
-func plain(value ref.Val) any {
+// toJSON converts a value to the form that Holdfast's Program::run returns.
+func toJSON(value ref.Val) any {
 	switch value := value.(type) {
 	case types.Null:
 		return nil
@@ -134,22 +134,22 @@ func plain(value ref.Val) any {
 		return "bytes(" + base64.StdEncoding.EncodeToString(value) + ")"
 	case *types.Optional:
 		if value.HasValue() {
-			return plain(value.GetValue())
+			return toJSON(value.GetValue())
 		}
 		return nil
 	case traits.Lister:
 		items := []any{}
 		for each := value.Iterator(); each.HasNext() == types.True; {
-			items = append(items, plain(each.Next()))
+			items = append(items, toJSON(each.Next()))
 		}
 		return items
 	case traits.Mapper:
-		entries := answer{}
+		entries := result{}
 		for each := value.Iterator(); each.HasNext() == types.True; {
 			key := each.Next()
-			entries[shown(key)] = plain(value.Get(key))
+			entries[stringify(key)] = toJSON(value.Get(key))
 		}
 		return entries
 	}
-	return value.Type().TypeName() + "(" + shown(value) + ")"
+	return value.Type().TypeName() + "(" + stringify(value) + ")"
 }

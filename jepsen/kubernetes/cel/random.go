@@ -1,4 +1,4 @@
-// Random expressions, made from the signatures of all functions. Most have the right types.
+// Generates random expressions from the signatures of all functions. Most are well-typed.
 package main
 
 import (
@@ -13,28 +13,28 @@ import (
 	declared "k8s.io/apiserver/pkg/cel"
 )
 
-// A way to write a value of a type: text in which <<type>> stands for another expression, and <<x type:type>> for one that may
-// use the variable x.
-type maker struct {
+// generator holds expression templates by type. In them, <<type>> stands for a subexpression, and <<x type:type>> for one that
+// may use the variable x.
+type generator struct {
 	random        *rand.Rand
 	leaves, calls map[string][]string
 }
 
-var hole = regexp.MustCompile(`<<(?:(\w) ([^:>]*):)?([^<>]*)>>`)
+var placeholder = regexp.MustCompile(`<<(?:(\w) ([^:>]*):)?([^<>]*)>>`)
 
-func newMaker(o *oracle, seed int64) *maker {
-	m := &maker{rand.New(rand.NewSource(seed)), map[string][]string{}, map[string][]string{}}
+func newGenerator(o *oracle, seed int64) *generator {
+	g := &generator{rand.New(rand.NewSource(seed)), map[string][]string{}, map[string][]string{}}
 	for _, text := range strings.Fields(`true false 0 1 2 -1 7 9223372036854775807 0u 3u 0.0 1.5 -2e10 '' 'a' 'a,b' 'Äb' '10' '1.5Gi' '1.2.3'
 		'10.0.0.1' '10.0.0.0/8' '[a-c]+' '90m' 'Asia/Tokyo' 'https://a:1/b?c=d' b'' b'ab' duration('90m') timestamp('2026-01-02T03:04:05.6+01:00')
 		ip('::1') ip('10.1.2.3') cidr('10.1.0.0/8') url('http://[::1]:80/a%20b?c=d') quantity('1k') quantity('100m') semver('1.2.3-a')
 		format.dns1123Label() [1,2] ['b','a'] [1.5] [2u] [true] [b'a'] {'a':1} {'a':'b'} {1:1} {1:'a'} optional.of(1) optional.of('a') dyn(1) dyn('a')`) {
-		of := o.ask(text)["type"].(string)
-		m.leaves[of] = append(m.leaves[of], text)
+		typ := o.evaluate(text)["type"].(string)
+		g.leaves[typ] = append(g.leaves[typ], text)
 	}
-	m.fields("self", o.self)
+	g.fields("self", o.self)
 	for _, a := range []string{"int", "string"} {
 		for _, b := range []string{"int", "string"} {
-			m.functions(o.env, a, b)
+			g.functions(o.env, a, b)
 			for _, row := range [][2]string{
 				{"bool", "<<list(A)>>.all(x, <<x A:bool>>)"}, {"bool", "<<list(A)>>.exists(i, y, <<y A:bool>>)"},
 				{"bool", "<<map(A, B)>>.exists_one(x, <<x A:bool>>)"}, {"list(B)", "<<list(A)>>.map(x, <<x A:B>>)"},
@@ -47,30 +47,30 @@ func newMaker(o *oracle, seed int64) *maker {
 				fill := func(text string) string {
 					return regexp.MustCompile(`\bB\b`).ReplaceAllString(regexp.MustCompile(`\bA\b`).ReplaceAllString(text, a), b)
 				}
-				m.calls[fill(row[0])] = append(m.calls[fill(row[0])], fill(row[1]))
+				g.calls[fill(row[0])] = append(g.calls[fill(row[0])], fill(row[1]))
 			}
 		}
 	}
-	return m
+	return g
 }
 
-func (m *maker) fields(path string, of *declared.DeclType) {
-	name := cel.FormatCELType(of.CelType())
-	m.leaves[name] = append(m.leaves[name], path, path)
-	if of.IsList() {
-		m.fields(path+"[0]", of.ElemType)
+func (g *generator) fields(path string, typ *declared.DeclType) {
+	name := cel.FormatCELType(typ.CelType())
+	g.leaves[name] = append(g.leaves[name], path, path)
+	if typ.IsList() {
+		g.fields(path+"[0]", typ.ElemType)
 	}
-	for _, field := range slices.Sorted(maps.Keys(of.Fields)) {
-		m.fields(path+"."+field, of.Fields[field].Type)
-		optional := "optional_type(" + cel.FormatCELType(of.Fields[field].Type.CelType()) + ")"
-		m.leaves[optional] = append(m.leaves[optional], path+".?"+field)
-		m.leaves["bool"] = append(m.leaves["bool"], "has("+path+"."+field+")")
+	for _, field := range slices.Sorted(maps.Keys(typ.Fields)) {
+		g.fields(path+"."+field, typ.Fields[field].Type)
+		optional := "optional_type(" + cel.FormatCELType(typ.Fields[field].Type.CelType()) + ")"
+		g.leaves[optional] = append(g.leaves[optional], path+".?"+field)
+		g.leaves["bool"] = append(g.leaves["bool"], "has("+path+"."+field+")")
 	}
 }
 
-func (m *maker) functions(env *cel.Env, a, b string) {
-	typed := func(of *cel.Type) string {
-		return regexp.MustCompile(`\b[BV]\b`).ReplaceAllString(regexp.MustCompile(`\b[ATK]\b`).ReplaceAllString(cel.FormatCELType(of), a), b)
+func (g *generator) functions(env *cel.Env, a, b string) {
+	typed := func(typ *cel.Type) string {
+		return regexp.MustCompile(`\b[BV]\b`).ReplaceAllString(regexp.MustCompile(`\b[ATK]\b`).ReplaceAllString(cel.FormatCELType(typ), a), b)
 	}
 	all := env.Functions()
 	for _, name := range slices.Sorted(maps.Keys(all)) {
@@ -78,49 +78,49 @@ func (m *maker) functions(env *cel.Env, a, b string) {
 			continue
 		}
 		for _, overload := range all[name].OverloadDecls() {
-			var holes []string
+			var placeholders []string
 			var values []any
 			isPossible := true
-			for _, of := range overload.ArgTypes() {
-				holes, values = append(holes, "<<"+typed(of)+">>"), append(values, "<<"+typed(of)+">>")
-				isPossible = isPossible && m.leaves[typed(of)] != nil
+			for _, typ := range overload.ArgTypes() {
+				placeholders, values = append(placeholders, "<<"+typed(typ)+">>"), append(values, "<<"+typed(typ)+">>")
+				isPossible = isPossible && g.leaves[typed(typ)] != nil
 			}
-			text := name + "(" + strings.Join(holes, ", ") + ")"
+			text := name + "(" + strings.Join(placeholders, ", ") + ")"
 			if operator := strings.NewReplacer("@in", "%s in %s", "%", "%%", "_", " %s ").Replace(name); operator != name {
 				text = "(" + fmt.Sprintf(strings.TrimSpace(operator), values...) + ")"
 			} else if overload.IsMemberFunction() {
-				text = holes[0] + "." + name + "(" + strings.Join(holes[1:], ", ") + ")"
+				text = placeholders[0] + "." + name + "(" + strings.Join(placeholders[1:], ", ") + ")"
 			}
-			if of := typed(overload.ResultType()); isPossible && !slices.Contains(m.calls[of], text) {
-				m.calls[of] = append(m.calls[of], text)
+			if typ := typed(overload.ResultType()); isPossible && !slices.Contains(g.calls[typ], text) {
+				g.calls[typ] = append(g.calls[typ], text)
 			}
 		}
 	}
 }
 
-func (m *maker) pick(texts []string) string {
-	return texts[m.random.Intn(len(texts))]
+func (g *generator) pick(texts []string) string {
+	return texts[g.random.Intn(len(texts))]
 }
 
-func (m *maker) any() string {
-	of := m.pick([]string{"bool", "bool", "bool", "int", "string", m.pick(slices.Sorted(maps.Keys(m.calls)))})
-	return m.fill(m.pick(m.calls[of]), m.random.Intn(3), map[string]string{})
+func (g *generator) any() string {
+	typ := g.pick([]string{"bool", "bool", "bool", "int", "string", g.pick(slices.Sorted(maps.Keys(g.calls)))})
+	return g.fill(g.pick(g.calls[typ]), g.random.Intn(3), map[string]string{})
 }
 
-// Variables are by their types.
-func (m *maker) fill(text string, depth int, outer map[string]string) string {
-	return hole.ReplaceAllStringFunc(text, func(found string) string {
-		parts, variables := hole.FindStringSubmatch(found), maps.Clone(outer)
+// fill expands the placeholders of a template. outer maps each type to the variable in scope.
+func (g *generator) fill(text string, depth int, outer map[string]string) string {
+	return placeholder.ReplaceAllStringFunc(text, func(found string) string {
+		parts, variables := placeholder.FindStringSubmatch(found), maps.Clone(outer)
 		variables[parts[2]] = parts[1]
-		of := parts[3]
-		if m.random.Intn(60) == 0 {
-			of = m.pick([]string{"dyn", "int", "list(string)"})
+		typ := parts[3]
+		if g.random.Intn(60) == 0 {
+			typ = g.pick([]string{"dyn", "int", "list(string)"})
 		}
-		if (depth > 0 || parts[1] != "") && m.calls[of] != nil && m.random.Intn(4) > 0 {
-			return m.fill(m.pick(m.calls[of]), depth-1, variables)
-		} else if variables[of] != "" && m.random.Intn(3) > 0 {
-			return variables[of]
+		if (depth > 0 || parts[1] != "") && g.calls[typ] != nil && g.random.Intn(4) > 0 {
+			return g.fill(g.pick(g.calls[typ]), depth-1, variables)
+		} else if variables[typ] != "" && g.random.Intn(3) > 0 {
+			return variables[typ]
 		}
-		return m.pick(m.leaves[of])
+		return g.pick(g.leaves[typ])
 	})
 }

@@ -1,7 +1,7 @@
-//! `jepsen`: runs real clusters under faults and checks their answers; see `docs/jepsen.md`.
+//! `jepsen`: runs real clusters under faults and checks the recorded histories. See `docs/jepsen.md`.
 
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    holdfast_jepsen::cluster::command::main(std::env::args().skip(1).collect())
+    holdfast_jepsen::cluster::cli::main(std::env::args().skip(1).collect())
 }

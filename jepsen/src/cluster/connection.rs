@@ -1,4 +1,4 @@
-//! One client's connection to one member: sends an operation once, never again, and says what is known of its outcome.
+//! A client's connection to one member. It never retries, and classifies each error as failed or indeterminate.
 
 use std::error::Error as StdError;
 use std::time::Duration;
@@ -18,22 +18,22 @@ use holdfast_proto::etcd::mvccpb::KeyValue;
 use tonic::{Code, ConnectError, Status};
 
 use super::history::Outcome;
-use super::model::{Body, Condition, Done, Kv, Op, Step};
+use super::model::{Body, Condition, Kv, Op, Step, StepResult};
 
-/// Messages for writes that were never proposed, although the status code does not say so.
+/// Errors that mean the write was never proposed, although the status code does not show that.
 const NEVER_PROPOSED: [&str; 1] = ["etcdserver: too many requests"];
-/// Messages for writes that may have been carried out, although the status code sounds like a refusal.
-const MAYBE_DONE: [&str; 1] = ["etcdserver: mvcc: database space exceeded"];
+/// Errors after which the write may have been applied, although the status code suggests a rejection.
+const MAYBE_APPLIED: [&str; 1] = ["etcdserver: mvcc: database space exceeded"];
 
-/// An answer.
+/// The response to a successful operation.
 #[derive(Clone, Debug)]
-pub(crate) struct Answer {
+pub(crate) struct OpResponse {
     pub(crate) revision: i64,
     pub(crate) term: u64,
     pub(crate) body: Body,
 }
 
-/// A request that failed or got no answer.
+/// A request that returned an error or timed out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Failure {
     /// Not [`Outcome::Ok`].
@@ -41,8 +41,8 @@ pub(crate) struct Failure {
     pub(crate) error: String,
 }
 
-/// Connects when it is first needed. After a loss, the channel below connects again by itself before it sends the next
-/// request; it never sends a request twice.
+/// Connects lazily. After a disconnect, the underlying channel reconnects before the next request. It never resends a
+/// request.
 #[derive(Debug)]
 pub(crate) struct Connection {
     endpoint: String,
@@ -59,7 +59,7 @@ impl Connection {
         }
     }
 
-    /// The connection itself, made if there is none.
+    /// Returns the client, connecting first if necessary.
     pub(crate) async fn client(&mut self) -> Result<Client, Failure> {
         if let Some(client) = &self.client {
             return Ok(client.clone());
@@ -71,47 +71,47 @@ impl Connection {
         };
         match options.connect(self.endpoint.clone()).await {
             Ok(client) => {
-                let client = client.once();
+                let client = client.without_retries();
                 self.client = Some(client.clone());
                 Ok(client)
             }
             // Nothing was sent.
             Err(error) => Err(Failure {
-                outcome: Outcome::Definite,
+                outcome: Outcome::Failed,
                 error: error.to_string(),
             }),
         }
     }
 
-    /// Sends `op` and waits for its answer.
-    pub(crate) async fn call(&mut self, op: &Op) -> Result<Answer, Failure> {
+    /// Sends `op` and waits for the response.
+    pub(crate) async fn call(&mut self, op: &Op) -> Result<OpResponse, Failure> {
         let timeout = self.timeout;
         let client = self.client().await?;
         match tokio::time::timeout(timeout, send(&client, op)).await {
-            Ok(answer) => answer,
+            Ok(response) => response,
             Err(_) => Err(Failure {
-                outcome: Outcome::Indefinite,
-                error: format!("no answer in {timeout:?}"),
+                outcome: Outcome::Indeterminate,
+                error: format!("no response in {timeout:?}"),
             }),
         }
     }
 }
 
-/// What is known about the outcome of a request that failed with this status.
+/// Classifies the outcome of a request that returned this error status.
 pub(crate) fn classify(status: &Status) -> Outcome {
     if StdError::source(status).is_some() {
-        // The client made this status itself, from an error of the connection: its code says nothing about the outcome.
+        // The client derived this status from a transport error, so its code says nothing about the outcome.
         return if was_never_connected(status) {
-            Outcome::Definite
+            Outcome::Failed
         } else {
-            Outcome::Indefinite
+            Outcome::Indeterminate
         };
     }
     if NEVER_PROPOSED.contains(&status.message()) {
-        return Outcome::Definite;
+        return Outcome::Failed;
     }
-    if MAYBE_DONE.contains(&status.message()) {
-        return Outcome::Indefinite;
+    if MAYBE_APPLIED.contains(&status.message()) {
+        return Outcome::Indeterminate;
     }
     match status.code() {
         Code::InvalidArgument
@@ -121,9 +121,9 @@ pub(crate) fn classify(status: &Status) -> Outcome {
         | Code::FailedPrecondition
         | Code::OutOfRange
         | Code::Unimplemented
-        | Code::Unauthenticated => Outcome::Definite,
-        // This includes Unavailable: a leader can be lost after it accepted the request.
-        _ => Outcome::Indefinite,
+        | Code::Unauthenticated => Outcome::Failed,
+        // This includes Unavailable: the leader can be lost after it accepted the request.
+        _ => Outcome::Indeterminate,
     }
 }
 
@@ -145,14 +145,14 @@ fn failure(status: &Status) -> Failure {
     }
 }
 
-fn nonsense(error: &str) -> Failure {
+fn protocol_error(error: &str) -> Failure {
     Failure {
-        outcome: Outcome::Indefinite,
+        outcome: Outcome::Indeterminate,
         error: error.to_owned(),
     }
 }
 
-async fn send(client: &Client, op: &Op) -> Result<Answer, Failure> {
+async fn send(client: &Client, op: &Op) -> Result<OpResponse, Failure> {
     let mut kv = client.kv();
     match op {
         Op::Put {
@@ -163,14 +163,14 @@ async fn send(client: &Client, op: &Op) -> Result<Answer, Failure> {
         } => {
             let request = PutRequest {
                 key: bytes(key),
-                value: long(value),
+                value: expand(value),
                 prev_kv: *previous,
                 lease: *lease,
                 ..PutRequest::default()
             };
-            let answer = kv.put(request).await.map_err(|s| failure(&s))?.into_inner();
-            let previous = answer.prev_kv.map(Kv::from);
-            finish(answer.header, Body::Put { previous })
+            let response = kv.put(request).await.map_err(|s| failure(&s))?.into_inner();
+            let previous = response.prev_kv.map(Kv::from);
+            finish(response.header, Body::Put { previous })
         }
         Op::Delete { key, previous } => {
             let request = DeleteRangeRequest {
@@ -178,13 +178,13 @@ async fn send(client: &Client, op: &Op) -> Result<Answer, Failure> {
                 prev_kv: *previous,
                 ..DeleteRangeRequest::default()
             };
-            let answer = kv.delete_range(request).await;
-            let answer = answer.map_err(|s| failure(&s))?.into_inner();
+            let response = kv.delete_range(request).await;
+            let response = response.map_err(|s| failure(&s))?.into_inner();
             let body = Body::Delete {
-                deleted: answer.deleted,
-                previous: answer.prev_kvs.into_iter().map(Kv::from).collect(),
+                deleted: response.deleted,
+                previous: response.prev_kvs.into_iter().map(Kv::from).collect(),
             };
-            finish(answer.header, body)
+            finish(response.header, body)
         }
         Op::Get { key, serializable } => {
             read(client, range(key.clone().into(), *serializable)).await
@@ -203,33 +203,33 @@ async fn send(client: &Client, op: &Op) -> Result<Answer, Failure> {
                 success: then.iter().map(request_op).collect(),
                 failure: otherwise.iter().map(request_op).collect(),
             };
-            let answer = kv.txn(request).await.map_err(|s| failure(&s))?.into_inner();
-            let steps = answer.responses.into_iter().map(|step| {
+            let response = kv.txn(request).await.map_err(|s| failure(&s))?.into_inner();
+            let steps = response.responses.into_iter().map(|step| {
                 Some(match step.response? {
-                    Response::ResponsePut(_) => Done::Put,
-                    Response::ResponseDeleteRange(delete) => Done::Delete(delete.deleted),
+                    Response::ResponsePut(_) => StepResult::Put,
+                    Response::ResponseDeleteRange(delete) => StepResult::Delete(delete.deleted),
                     Response::ResponseRange(range) => {
-                        Done::Get(range.kvs.into_iter().next().map(Kv::from))
+                        StepResult::Get(range.kvs.into_iter().next().map(Kv::from))
                     }
                     Response::ResponseTxn(_) => return None,
                 })
             });
-            let steps = steps.collect::<Option<Vec<Done>>>();
+            let steps = steps.collect::<Option<Vec<StepResult>>>();
             let body = Body::Txn {
-                succeeded: answer.succeeded,
+                succeeded: response.succeeded,
                 steps: steps
-                    .ok_or_else(|| nonsense("an answer to a step that was not requested"))?,
+                    .ok_or_else(|| protocol_error("a response to a step that was not requested"))?,
             };
-            finish(answer.header, body)
+            finish(response.header, body)
         }
         Op::Compact { revision } => {
             let request = CompactionRequest {
                 revision: *revision,
                 physical: false,
             };
-            let answer = kv.compact(request).await;
+            let response = kv.compact(request).await;
             finish(
-                answer.map_err(|s| failure(&s))?.into_inner().header,
+                response.map_err(|s| failure(&s))?.into_inner().header,
                 Body::Compact,
             )
         }
@@ -239,67 +239,68 @@ async fn send(client: &Client, op: &Op) -> Result<Answer, Failure> {
     }
 }
 
-async fn lease(client: &Client, op: &Op) -> Result<Answer, Failure> {
+async fn lease(client: &Client, op: &Op) -> Result<OpResponse, Failure> {
     let mut leases = LeaseClient::new(client.channel());
     match *op {
         Op::Grant { lease, ttl } => {
-            let answer = leases.lease_grant(LeaseGrantRequest { ttl, id: lease });
-            let answer = answer.await.map_err(|s| failure(&s))?.into_inner();
-            if answer.id != lease {
-                return Err(nonsense("an answer about another lease"));
+            let response = leases.lease_grant(LeaseGrantRequest { ttl, id: lease });
+            let response = response.await.map_err(|s| failure(&s))?.into_inner();
+            if response.id != lease {
+                return Err(protocol_error("a response for another lease"));
             }
-            finish(answer.header, Body::Grant { ttl: answer.ttl })
+            finish(response.header, Body::Grant { ttl: response.ttl })
         }
         Op::Revoke { lease } => {
-            let answer = leases.lease_revoke(LeaseRevokeRequest { id: lease }).await;
-            let answer = answer.map_err(|s| failure(&s))?.into_inner();
-            finish(answer.header, Body::Revoke)
+            let response = leases.lease_revoke(LeaseRevokeRequest { id: lease }).await;
+            let response = response.map_err(|s| failure(&s))?.into_inner();
+            finish(response.header, Body::Revoke)
         }
         Op::KeepAlive { lease } => {
             let request = futures_util::stream::iter([LeaseKeepAliveRequest { id: lease }]);
-            let answers = leases.lease_keep_alive(request).await;
-            let mut answers = answers.map_err(|s| failure(&s))?.into_inner();
-            let answer = answers.message().await.map_err(|s| failure(&s))?;
-            let answer = answer.ok_or_else(|| nonsense("the stream ended without an answer"))?;
-            finish(answer.header, Body::KeepAlive { ttl: answer.ttl })
+            let responses = leases.lease_keep_alive(request).await;
+            let mut responses = responses.map_err(|s| failure(&s))?.into_inner();
+            let response = responses.message().await.map_err(|s| failure(&s))?;
+            let response =
+                response.ok_or_else(|| protocol_error("the stream ended without a response"))?;
+            finish(response.header, Body::KeepAlive { ttl: response.ttl })
         }
         Op::TimeToLive { lease } => {
             let request = LeaseTimeToLiveRequest {
                 id: lease,
                 keys: true,
             };
-            let answer = leases.lease_time_to_live(request).await;
-            let answer = answer.map_err(|s| failure(&s))?.into_inner();
-            let keys = answer.keys.iter();
+            let response = leases.lease_time_to_live(request).await;
+            let response = response.map_err(|s| failure(&s))?.into_inner();
+            let keys = response.keys.iter();
             let mut keys: Vec<String> = keys
                 .map(|key| String::from_utf8_lossy(key).into_owned())
                 .collect();
-            // Their order is not promised.
+            // The order is unspecified.
             keys.sort_unstable();
             let body = Body::TimeToLive {
-                ttl: answer.ttl,
-                granted: answer.granted_ttl,
+                ttl: response.ttl,
+                granted: response.granted_ttl,
                 keys,
             };
-            finish(answer.header, body)
+            finish(response.header, body)
         }
-        _ => Err(nonsense("the operation is not about a lease")),
+        _ => Err(protocol_error("the operation is not about a lease")),
     }
 }
 
-async fn read(client: &Client, request: RangeRequest) -> Result<Answer, Failure> {
-    let answer = client.kv().range(request).await;
-    let answer = answer.map_err(|s| failure(&s))?.into_inner();
+async fn read(client: &Client, request: RangeRequest) -> Result<OpResponse, Failure> {
+    let response = client.kv().range(request).await;
+    let response = response.map_err(|s| failure(&s))?.into_inner();
     let body = Body::Read {
-        kvs: answer.kvs.into_iter().map(Kv::from).collect(),
-        count: answer.count,
+        kvs: response.kvs.into_iter().map(Kv::from).collect(),
+        count: response.count,
     };
-    finish(answer.header, body)
+    finish(response.header, body)
 }
 
-fn finish(header: Option<ResponseHeader>, body: Body) -> Result<Answer, Failure> {
-    let header = header.ok_or_else(|| nonsense("an answer without a header"))?;
-    Ok(Answer {
+fn finish(header: Option<ResponseHeader>, body: Body) -> Result<OpResponse, Failure> {
+    let header = header.ok_or_else(|| protocol_error("a response without a header"))?;
+    Ok(OpResponse {
         revision: header.revision,
         term: header.raft_term,
         body,
@@ -322,7 +323,7 @@ fn compare(condition: &Condition) -> Compare {
             (key, CompareTarget::Mod, TargetUnion::ModRevision(*revision))
         }
         Condition::Value(key, value) => {
-            (key, CompareTarget::Value, TargetUnion::Value(long(value)))
+            (key, CompareTarget::Value, TargetUnion::Value(expand(value)))
         }
     };
     Compare {
@@ -338,7 +339,7 @@ fn request_op(step: &Step) -> RequestOp {
     let request = match step {
         Step::Put(key, value) => Request::RequestPut(PutRequest {
             key: bytes(key),
-            value: long(value),
+            value: expand(value),
             ..PutRequest::default()
         }),
         Step::Delete(key) => Request::RequestDeleteRange(DeleteRangeRequest {
@@ -356,9 +357,9 @@ fn bytes(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
 }
 
-/// A value as it is sent: `7~1000` stands for the thousand bytes `7~7~7~..`. So a history of long values is short, and
-/// no piece of one value looks like a piece of another.
-fn long(value: &str) -> Bytes {
+/// Expands a value for sending: `7~1000` stands for the thousand bytes `7~7~7~..`. This keeps histories with large
+/// values small, and no substring of one value resembles a substring of another.
+fn expand(value: &str) -> Bytes {
     let Some((name, length)) = value.split_once('~') else {
         return bytes(value);
     };
@@ -369,13 +370,13 @@ fn long(value: &str) -> Bytes {
     text.into()
 }
 
-/// The reverse of `long`.
-fn short(value: &[u8]) -> String {
+/// The inverse of `expand`.
+fn abbreviate(value: &[u8]) -> String {
     let text = String::from_utf8_lossy(value);
     let name = text.split_once('~').map(|(name, _)| name);
-    let short = name.map(|name| format!("{name}~{}", value.len()));
-    match short {
-        Some(short) if long(&short) == value => short,
+    let abbreviate = name.map(|name| format!("{name}~{}", value.len()));
+    match abbreviate {
+        Some(abbreviate) if expand(&abbreviate) == value => abbreviate,
         _ => text.into_owned(),
     }
 }
@@ -384,7 +385,7 @@ impl From<KeyValue> for Kv {
     fn from(kv: KeyValue) -> Kv {
         Kv {
             key: String::from_utf8_lossy(&kv.key).into_owned(),
-            value: short(&kv.value),
+            value: abbreviate(&kv.value),
             created: kv.create_revision,
             modified: kv.mod_revision,
             version: kv.version,
@@ -399,7 +400,7 @@ mod tests {
 
     #[test]
     fn a_failure_is_definite_only_if_the_request_was_not_proposed() {
-        let of = |code, message: &str| classify(&Status::new(code, message));
+        let outcome = |code, message: &str| classify(&Status::new(code, message));
         for (code, message) in [
             (Code::InvalidArgument, "etcdserver: key is not provided"),
             (Code::Unknown, "etcdserver: too many requests"),
@@ -408,7 +409,7 @@ mod tests {
                 "etcdserver: mvcc: required revision is a future revision",
             ),
         ] {
-            assert_eq!(of(code, message), Outcome::Definite, "{message}");
+            assert_eq!(outcome(code, message), Outcome::Failed, "{message}");
         }
         for (code, message) in [
             (Code::Unavailable, "etcdserver: leader changed"),
@@ -422,17 +423,17 @@ mod tests {
             (Code::DeadlineExceeded, ""),
             (Code::Cancelled, ""),
         ] {
-            assert_eq!(of(code, message), Outcome::Indefinite, "{message}");
+            assert_eq!(outcome(code, message), Outcome::Indeterminate, "{message}");
         }
     }
 
     #[test]
     fn long_values_have_a_short_form() {
         for value in ["7", "7~3", "100#7", ""] {
-            assert_eq!(short(&long(value)), value);
+            assert_eq!(abbreviate(&expand(value)), value);
         }
-        assert_eq!(long("7~3"), "7~7");
-        assert_eq!(short(b"7~~x"), "7~~x");
+        assert_eq!(expand("7~3"), "7~7");
+        assert_eq!(abbreviate(b"7~~x"), "7~~x");
     }
 
     #[tokio::test]
@@ -444,6 +445,6 @@ mod tests {
             previous: false,
         };
         let failure = connection.call(&op).await.unwrap_err();
-        assert_eq!(failure.outcome, Outcome::Definite, "{}", failure.error);
+        assert_eq!(failure.outcome, Outcome::Failed, "{}", failure.error);
     }
 }

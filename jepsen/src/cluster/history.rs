@@ -1,7 +1,7 @@
-//! What a run leaves behind: files with one line of JSON for each operation, watch response, status and fault.
+//! The history of a run: JSON Lines files of operations, watch responses, statuses and faults.
 //!
-//! All times are nanoseconds of one monotonic clock of the harness, which started with the run. Every client lives in
-//! the harness, so the order in real time between any two lines is exact.
+//! All times are nanoseconds since the start of the run, on one monotonic clock. All clients run in the harness, so the
+//! real-time order of any two records is exact.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, BufWriter, Write};
@@ -14,33 +14,38 @@ use serde::{Deserialize, Serialize};
 use super::model::{Body, Change, Op};
 use super::watch::Record;
 
-/// How an operation ended.
+/// The outcome of an operation: Jepsen's `:ok`, `:fail` and `:info`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Outcome {
-    /// Answered.
+    /// The operation succeeded.
     Ok,
-    /// Certainly not done, now or later.
-    Definite,
-    /// It may have been done, or may still be done.
-    Indefinite,
+    /// The operation definitely did not take effect, and never will.
+    #[serde(rename = "definite")]
+    Failed,
+    /// The operation may have taken effect, or may still do so.
+    #[serde(rename = "indefinite")]
+    Indeterminate,
 }
 
 /// One operation of one client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Operation {
-    /// The number of the client. It takes a new one after an unknown outcome, because that operation may still go on.
+    /// The logical process. A client switches to a new one after an indeterminate operation, which may still be in
+    /// flight.
     pub(crate) process: u64,
-    /// The index of the member that was asked.
+    /// The index of the member that received the request.
     pub(crate) node: usize,
-    /// Which process of that member ran at the request, and which at the answer, counted from 1.
-    pub(crate) life: (u64, u64),
+    /// The member's incarnation at invocation and at completion. Each start of its process begins a new one, counted
+    /// from 1.
+    #[serde(rename = "life")]
+    pub(crate) incarnation: (u64, u64),
     pub(crate) invoke: u64,
     #[serde(rename = "return")]
     pub(crate) returned: u64,
     pub(crate) op: Op,
     pub(crate) outcome: Outcome,
-    /// From the answer's header; 0 without an answer.
+    /// The revision in the response header, or 0 without a response.
     #[serde(default)]
     pub(crate) revision: i64,
     #[serde(default)]
@@ -51,15 +56,16 @@ pub(crate) struct Operation {
     pub(crate) error: Option<String>,
 }
 
-/// What a member said of itself.
+/// A member's response to a status request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Status {
     pub(crate) time: u64,
     pub(crate) node: usize,
-    /// Which process of that member it was.
-    pub(crate) life: u64,
+    /// The incarnation of the member.
+    #[serde(rename = "life")]
+    pub(crate) incarnation: u64,
     pub(crate) member: u64,
-    /// The leader that it knows of; 0 for none.
+    /// The leader that it knows of, or 0.
     pub(crate) leader: u64,
     pub(crate) term: u64,
     pub(crate) revision: i64,
@@ -71,101 +77,105 @@ impl Status {
     }
 }
 
-/// What was broken, and the proof that it was.
+/// An injected fault and its evidence.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Fault {
     pub(crate) kind: String,
-    /// The members that it struck.
+    /// The affected members.
     pub(crate) nodes: Vec<usize>,
-    /// From when on the fault was in force, and when it was certainly over.
+    /// The fault was in effect from `begin`, and was definitely healed at `end`.
     pub(crate) begin: u64,
     pub(crate) end: u64,
-    /// When every member answered a linearizable read after that.
+    /// When every member had served a linearizable read after the fault.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) recovered: Option<u64>,
-    /// When all of them showed the same hash at one revision after that.
+    /// When all members had the same hash at one revision after the fault.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) converged: Option<u64>,
-    /// What was wrong afterwards.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) damage: Option<String>,
+    /// A failure to make progress during the fault, or to recover from it.
+    #[serde(rename = "damage", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) failure: Option<String>,
     /// The leader just before the fault.
     pub(crate) leader: Option<usize>,
-    /// Whether the fault put the leader out of action.
-    pub(crate) took_leader: bool,
-    /// Members that could reach less than a majority, in both directions, from `begin` to `end` without pause.
+    /// Whether the fault made the leader unavailable.
+    #[serde(rename = "took_leader")]
+    pub(crate) deposed_leader: bool,
+    /// Members that had no contact with a majority, in either direction, for all of `begin..end`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) minority: Vec<usize>,
-    pub(crate) happened: bool,
-    /// What shows that it happened, or why it did not.
-    pub(crate) proof: String,
+    #[serde(rename = "happened")]
+    pub(crate) injected: bool,
+    /// Evidence that the fault took effect, or the reason why it did not.
+    #[serde(rename = "proof")]
+    pub(crate) evidence: String,
 }
 
-/// What each member held in the end.
+/// The state of the members at the end of the run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Ending {
-    /// When the last request was over.
-    pub(crate) quiet: u64,
+pub(crate) struct FinalState {
+    /// When the last request completed.
+    #[serde(rename = "quiet")]
+    pub(crate) quiesced_at: u64,
     /// The revision of a linearizable read on each member after that.
     pub(crate) revisions: Vec<i64>,
-    /// The hash of each member at the newest of these revisions.
+    /// The hash of each member at the highest of these revisions.
     pub(crate) hashes: Vec<u32>,
-    /// Why the ending could not be read, members that ended by themselves, and log lines that show a defect.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) alarming: Vec<String>,
+    /// Errors reading the final state, unexpected process exits, and log lines that indicate a bug.
+    #[serde(rename = "alarming", default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) unexpected_errors: Vec<String>,
 }
 
-/// Everything that a run left behind.
+/// Everything recorded during a run.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct History {
     pub(crate) operations: Vec<Operation>,
     pub(crate) watch: Record,
     pub(crate) statuses: Vec<Status>,
     pub(crate) faults: Vec<Fault>,
-    /// The changes that each member showed to a watch after the end. The compacted part comes from the recorders.
+    /// The changes that each member served to a final watch. The compacted part comes from the recorders.
     pub(crate) logs: Vec<Vec<Change>>,
-    pub(crate) ending: Ending,
+    pub(crate) final_state: FinalState,
 }
 
 const OPERATIONS: &str = "history.jsonl";
 const STATUSES: &str = "status.jsonl";
 const FAULTS: &str = "faults.jsonl";
-const ENDING: &str = "ending.json";
+const FINAL_STATE: &str = "ending.json";
 
 fn log_name(node: usize) -> String {
     format!("log-n{}.jsonl", node + 1)
 }
 
 impl History {
-    /// Writes all files. Until then the history is only in memory, and lost if the harness ends early.
-    pub(crate) fn save(&self, folder: &Path) -> anyhow::Result<()> {
-        write_lines(&folder.join(OPERATIONS), &self.operations)?;
-        self.watch.save(folder)?;
-        write_lines(&folder.join(STATUSES), &self.statuses)?;
-        write_lines(&folder.join(FAULTS), &self.faults)?;
+    /// Writes all files. Until then the history is only in memory, and is lost if the harness exits early.
+    pub(crate) fn save(&self, dir: &Path) -> anyhow::Result<()> {
+        write_lines(&dir.join(OPERATIONS), &self.operations)?;
+        self.watch.save(dir)?;
+        write_lines(&dir.join(STATUSES), &self.statuses)?;
+        write_lines(&dir.join(FAULTS), &self.faults)?;
         for (node, log) in self.logs.iter().enumerate() {
-            write_lines(&folder.join(log_name(node)), log)?;
+            write_lines(&dir.join(log_name(node)), log)?;
         }
-        write_json(&folder.join(ENDING), &self.ending)
+        write_json(&dir.join(FINAL_STATE), &self.final_state)
     }
 
-    pub(crate) fn load(folder: &Path) -> anyhow::Result<History> {
+    pub(crate) fn load(dir: &Path) -> anyhow::Result<History> {
         let mut logs = Vec::new();
-        while folder.join(log_name(logs.len())).exists() {
-            logs.push(read_lines(&folder.join(log_name(logs.len())))?);
+        while dir.join(log_name(logs.len())).exists() {
+            logs.push(read_lines(&dir.join(log_name(logs.len())))?);
         }
         Ok(History {
-            operations: read_lines(&folder.join(OPERATIONS))?,
-            watch: Record::load(folder)?,
-            statuses: read_lines(&folder.join(STATUSES))?,
-            faults: read_lines(&folder.join(FAULTS))?,
+            operations: read_lines(&dir.join(OPERATIONS))?,
+            watch: Record::load(dir)?,
+            statuses: read_lines(&dir.join(STATUSES))?,
+            faults: read_lines(&dir.join(FAULTS))?,
             logs,
-            ending: read_json(&folder.join(ENDING))?,
+            final_state: read_json(&dir.join(FINAL_STATE))?,
         })
     }
 }
 
-/// Writes one value a line.
+/// Writes one JSON value per line.
 pub(crate) fn write_lines<T: Serialize>(
     path: &Path,
     lines: impl IntoIterator<Item = T>,
@@ -190,7 +200,7 @@ pub(crate) fn read_lines<T: DeserializeOwned>(path: &Path) -> anyhow::Result<Vec
         .collect()
 }
 
-/// Writes one value in a form that people can read, too.
+/// Writes one value as pretty-printed JSON.
 pub(crate) fn write_json<T: Serialize>(path: &Path, value: &T) -> anyhow::Result<()> {
     let mut file = BufWriter::new(create(path)?);
     serde_json::to_writer_pretty(&mut file, value)?;
@@ -211,21 +221,19 @@ fn create(path: &Path) -> anyhow::Result<File> {
 fn open(path: &Path) -> anyhow::Result<File> {
     File::open(path).with_context(|| {
         format!(
-            "cannot read {}: is that the folder of a run?",
+            "cannot read {}: is that the directory of a run?",
             path.display()
         )
     })
 }
 
-/// The folders below `folder`, itself included, that hold a run, in order.
-pub(crate) fn runs_below(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
-    if folder.join(OPERATIONS).exists() {
-        return Ok(vec![folder.to_owned()]);
+/// Returns `dir` if it holds a run, or else its subdirectories that do, sorted.
+pub(crate) fn runs_below(dir: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    if dir.join(OPERATIONS).exists() {
+        return Ok(vec![dir.to_owned()]);
     }
     let mut runs = Vec::new();
-    for entry in
-        std::fs::read_dir(folder).with_context(|| format!("cannot read {}", folder.display()))?
-    {
+    for entry in std::fs::read_dir(dir).with_context(|| format!("cannot read {}", dir.display()))? {
         let path = entry?.path();
         if path.join(OPERATIONS).exists() {
             runs.push(path);

@@ -1,8 +1,8 @@
-//! What clients ask for in the workload `lease`, and which leases they know of.
+//! The operation generator of the `lease` workload.
 //!
-//! Any client may keep any lease alive for a while. Then the lease is left alone or revoked; some are never kept alive.
-//! Clients also use leases that have ended. They overwrite attached keys but never delete them, so a key disappears
-//! only with its lease.
+//! Any client may renew any lease for a while. After that the lease expires or is revoked, and some leases are never
+//! renewed. Clients also use leases that have ended. They overwrite attached keys but never delete them, so a key only
+//! disappears with its lease.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -14,22 +14,22 @@ use super::history::{Operation, Outcome};
 use super::model::{Body, Op};
 use crate::sim::SimRng;
 
-/// Leases at a time.
-const LIVING: usize = 14;
-/// How many of the latest ended leases are remembered.
-const ENDED: usize = 12;
+/// Maximum number of active leases.
+const MAX_ACTIVE: usize = 14;
+/// Maximum number of ended leases to remember.
+const MAX_ENDED: usize = 12;
 const KEYS: u64 = 24;
-/// An id that no lease ever has.
+/// An ID that is never granted.
 const UNKNOWN: i64 = 1 << 40;
 
 #[derive(Clone, Copy, Debug)]
 struct Lease {
     id: i64,
-    /// Nobody keeps it alive after this.
-    kept_until: Instant,
+    /// Clients stop renewing the lease at this time.
+    renew_until: Instant,
 }
 
-/// Shared by all clients.
+/// The leases known to the clients, shared by all of them.
 #[derive(Debug, Default)]
 pub(super) struct Leases {
     pool: Mutex<Pool>,
@@ -37,37 +37,37 @@ pub(super) struct Leases {
 
 #[derive(Debug, Default)]
 struct Pool {
-    living: Vec<Lease>,
+    active: Vec<Lease>,
     ended: VecDeque<i64>,
-    /// Grants that are not answered yet.
-    asked: usize,
+    /// Grants in flight.
+    pending_grants: usize,
 }
 
 impl Pool {
     fn end(&mut self, id: i64) {
-        self.living.retain(|lease| lease.id != id);
+        self.active.retain(|lease| lease.id != id);
         if !self.ended.contains(&id) {
             self.ended.push_back(id);
         }
-        if self.ended.len() > ENDED {
+        if self.ended.len() > MAX_ENDED {
             self.ended.pop_front();
         }
     }
 
     fn any(&self, rng: &mut SimRng) -> Option<Lease> {
-        let count = self.living.len();
-        (count > 0).then(|| self.living[rng.random_range(0..count)])
+        let count = self.active.len();
+        (count > 0).then(|| self.active[rng.random_range(0..count)])
     }
 }
 
 impl Leases {
     pub(super) fn next(&self, unique: u64, rng: &mut SimRng) -> Op {
         let mut pool = self.pool.lock();
-        if pool.living.len() + pool.asked < LIVING {
-            pool.asked += 1;
+        if pool.active.len() + pool.pending_grants < MAX_ACTIVE {
+            pool.pending_grants += 1;
             let short = rng.random_range(0..10) < 8;
             return Op::Grant {
-                // A name that no other lease has.
+                // A unique lease ID.
                 lease: i64::try_from(unique).unwrap_or(i64::MAX) + 1,
                 ttl: if short {
                     rng.random_range(2..=5)
@@ -96,11 +96,11 @@ impl Leases {
             34..38 => put(ended, rng),
             38..40 => put(UNKNOWN + rng.random_range(0..1_000), rng),
             40..70 => {
-                let count = pool.living.len();
+                let count = pool.active.len();
                 let first = rng.random_range(0..count.max(1));
                 let now = Instant::now();
-                let kept = (0..count).map(|nth| pool.living[(first + nth) % count]);
-                let kept = kept.filter(|lease| lease.kept_until > now).map(|l| l.id);
+                let kept = (0..count).map(|nth| pool.active[(first + nth) % count]);
+                let kept = kept.filter(|lease| lease.renew_until > now).map(|l| l.id);
                 Op::KeepAlive {
                     lease: kept.chain([ended]).next().unwrap_or(ended),
                 }
@@ -117,21 +117,21 @@ impl Leases {
         }
     }
 
-    pub(super) fn learn(&self, operation: &Operation) {
+    pub(super) fn observe(&self, operation: &Operation) {
         let mut pool = self.pool.lock();
         match (&operation.op, &operation.body) {
             (Op::Grant { lease, .. }, body) => {
-                pool.asked -= 1;
+                pool.pending_grants -= 1;
                 if body.is_some() {
-                    // Derived from the lease's id, because there is no random generator here.
+                    // Derived from the lease ID, because no random generator is available here.
                     let kept = Duration::from_millis(lease.unsigned_abs() * 7_919 % 12_000);
-                    pool.living.push(Lease {
+                    pool.active.push(Lease {
                         id: *lease,
-                        kept_until: Instant::now() + kept.saturating_sub(Duration::from_secs(2)),
+                        renew_until: Instant::now() + kept.saturating_sub(Duration::from_secs(2)),
                     });
                 }
             }
-            (Op::Revoke { lease }, _) if operation.outcome != Outcome::Definite => pool.end(*lease),
+            (Op::Revoke { lease }, _) if operation.outcome != Outcome::Failed => pool.end(*lease),
             (Op::KeepAlive { lease }, Some(Body::KeepAlive { ttl: 0 }))
             | (Op::TimeToLive { lease }, Some(Body::TimeToLive { granted: 0, .. })) => {
                 pool.end(*lease);

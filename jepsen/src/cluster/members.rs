@@ -1,4 +1,4 @@
-//! The cluster itself: all members with their network and disks, made, started and looked after.
+//! Creates, starts and supervises the members of a cluster, with their network and disks.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -7,115 +7,119 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 
-use super::fault::{self, Kind};
 use super::mount::Disk;
+use super::nemesis::{self, Kind};
 use super::network::Network;
 use super::node::{Membership, Node, Setup, name};
 use super::world::World;
 
-/// An image is sparse: only what is written takes space.
+/// Disk images are sparse, so only written data takes space.
 const DISK_BYTES: u64 = 2 << 30;
 
-/// How a cluster is made.
+/// The specification of a cluster.
 #[derive(Clone, Debug)]
-pub(crate) struct Shape {
+pub(crate) struct ClusterSpec {
     pub(crate) binary: PathBuf,
-    pub(crate) folder: PathBuf,
-    /// The faults that are planned.
+    pub(crate) dir: PathBuf,
+    /// The planned faults.
     pub(crate) faults: Vec<&'static Kind>,
-    /// Members at the start.
+    /// Number of initial members.
     pub(crate) members: usize,
-    /// Places for members that join later.
+    /// Number of slots for members that join later.
     pub(crate) spares: usize,
-    /// Whether each has a network namespace of its own.
+    /// Whether each member has its own network namespace.
     pub(crate) has_network: bool,
-    /// Whether the data of each is on a file system of its own.
+    /// Whether each member has its own file system.
     pub(crate) has_disks: bool,
     pub(crate) flags: Vec<String>,
-    /// How long a client waits for an answer.
+    /// The client request timeout.
     pub(crate) timeout: Duration,
 }
 
-/// A stretch of a member's log, in bytes. Within it the member may have ended by itself, whatever its last lines say.
+/// A byte range of a member's log during which it may exit and log fatal errors.
 #[derive(Clone, Copy, Debug)]
-struct Forgiven {
+struct ExitWindow {
     node: usize,
     from: u64,
-    /// `None` while the stretch is still open.
+    /// `None` while the window is open.
     to: Option<u64>,
 }
 
-/// All of it is taken down when dropped: processes first, then what they ran on.
+/// A running cluster. Dropping it kills the processes first, and then removes the disks and the network.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Node>,
     disks: Vec<Disk>,
     network: Option<Network>,
-    forgiven: Vec<Forgiven>,
-    /// What went wrong without being intended.
-    pub(crate) alarming: Vec<String>,
+    exit_windows: Vec<ExitWindow>,
+    /// Errors that no fault explains.
+    pub(crate) unexpected_errors: Vec<String>,
     first: Membership,
-    /// For members that joined later.
+    /// The membership flags of members that joined later.
     joined: BTreeMap<usize, Membership>,
 }
 
 impl Cluster {
-    /// Makes folders, network and disks; starts nothing.
-    pub(crate) fn new(shape: &Shape) -> anyhow::Result<(Cluster, Arc<World>)> {
-        let places = shape.members + shape.spares;
-        let network = match shape.has_network {
-            true => Some(Network::new(places)?),
+    /// Creates the directories, network and disks, but starts no process.
+    pub(crate) fn new(spec: &ClusterSpec) -> anyhow::Result<(Cluster, Arc<World>)> {
+        let slots = spec.members + spec.spares;
+        let network = match spec.has_network {
+            true => Some(Network::new(slots)?),
             false => None,
         };
-        let urls = (0..places)
+        let urls = (0..slots)
             .map(|node| urls(network.as_ref(), node))
             .collect::<anyhow::Result<Vec<_>>>()?;
         let endpoints = urls.iter().map(|(client, _)| client.clone()).collect();
-        let world = World::new(endpoints, shape.members, shape.timeout);
+        let world = World::new(endpoints, spec.members, spec.timeout);
         let (mut nodes, mut disks) = (Vec::new(), Vec::new());
         for (index, (client_url, peer_url)) in urls.into_iter().enumerate() {
-            let folder = shape.folder.join(name(index));
-            std::fs::create_dir_all(&folder)
-                .with_context(|| format!("cannot make {}", folder.display()))?;
-            let mut data_dir = folder.join("data");
-            if shape.has_disks {
-                let disk = Disk::new(&folder, &folder.join("disk"), DISK_BYTES);
-                disks.push(disk.context("cannot make a separate disk for a member")?);
-                // Not the mount itself, which holds `lost+found` and cannot be removed.
-                data_dir = folder.join("disk/data");
+            let dir = spec.dir.join(name(index));
+            std::fs::create_dir_all(&dir)
+                .with_context(|| format!("cannot create {}", dir.display()))?;
+            let mut data_dir = dir.join("data");
+            if spec.has_disks {
+                let disk = Disk::new(&dir, &dir.join("disk"), DISK_BYTES);
+                disks.push(disk.context("cannot create a separate disk for a member")?);
+                // Not the mount point itself, which contains `lost+found` and cannot be removed.
+                data_dir = dir.join("disk/data");
             }
             let setup = Setup {
-                binary: shape.binary.clone(),
-                environment: fault::environment(&shape.faults, &folder)?,
-                // If syncs lie, only a cached log can lose data.
-                always_caches_log: shape.faults.iter().any(|kind| kind.is_control),
-                folder,
+                binary: spec.binary.clone(),
+                environment: nemesis::environment(&spec.faults, &dir)?,
+                // With fake syncs, a WAL only loses data if it goes through the page cache.
+                always_caches_log: spec.faults.iter().any(|kind| kind.is_control),
+                dir,
                 data_dir,
                 namespace: network.as_ref().map(|network| network.namespace(index)),
                 client_url,
                 peer_url,
-                flags: shape.flags.clone(),
+                flags: spec.flags.clone(),
             };
-            nodes.push(Node::new(index, setup, Arc::clone(&world.lives[index])));
+            nodes.push(Node::new(
+                index,
+                setup,
+                Arc::clone(&world.incarnations[index]),
+            ));
         }
         let mut cluster = Cluster {
             nodes,
             disks,
             network,
-            forgiven: Vec::new(),
-            alarming: Vec::new(),
+            exit_windows: Vec::new(),
+            unexpected_errors: Vec::new(),
             first: Membership {
                 initial_cluster: String::new(),
                 state: "new",
             },
             joined: BTreeMap::new(),
         };
-        let all: Vec<usize> = (0..shape.members).collect();
+        let all: Vec<usize> = (0..spec.members).collect();
         cluster.first.initial_cluster = cluster.initial_cluster(&all);
         Ok((cluster, world))
     }
 
-    /// The flag value `n1=http://..,n2=..` for these members.
+    /// Returns the `--initial-cluster` value for these members.
     pub(crate) fn initial_cluster(&self, nodes: &[usize]) -> String {
         let pairs: Vec<String> = nodes
             .iter()
@@ -124,13 +128,13 @@ impl Cluster {
         pairs.join(",")
     }
 
-    /// Starts a member with its latest membership. What its data folder says takes precedence.
+    /// Starts a member with its latest membership flags. An existing data directory takes precedence.
     pub(crate) fn start(&mut self, node: usize) -> anyhow::Result<()> {
         let joined = self.joined.get(&node).unwrap_or(&self.first).clone();
         self.nodes[node].start(&joined)
     }
 
-    /// From now on the member starts by joining a cluster of `members`.
+    /// Configures the member to join the existing cluster of `members` on its next start.
     pub(crate) fn joins(&mut self, node: usize, members: &[usize]) {
         let membership = Membership {
             initial_cluster: self.initial_cluster(members),
@@ -139,11 +143,11 @@ impl Cluster {
         self.joined.insert(node, membership);
     }
 
-    /// The network, for faults that need one.
+    /// Returns the network, or an error if the members have no network namespaces.
     pub(crate) fn network(&self) -> anyhow::Result<&Network> {
         self.network
             .as_ref()
-            .context("members without separate networks cannot be cut off: run as root")
+            .context("members without separate networks cannot be partitioned: run as root")
     }
 
     pub(crate) fn disk(&mut self, node: usize) -> anyhow::Result<&mut Disk> {
@@ -152,51 +156,51 @@ impl Cluster {
             .context("the power of a member without a separate disk cannot be cut")
     }
 
-    /// Starts those of `members` that do not run, and notes those that ended without being asked to.
+    /// Starts those of `members` that are not running, and records unexpected exits.
     pub(crate) fn restart(&mut self, members: &[usize]) -> anyhow::Result<()> {
         for &index in members {
-            let mut forgiven = self.forgiven.iter();
-            let is_forgiven = forgiven.any(|stretch| stretch.node == index && stretch.to.is_none());
+            let mut exit_windows = self.exit_windows.iter();
+            let may_exit = exit_windows.any(|window| window.node == index && window.to.is_none());
             let node = &mut self.nodes[index];
             if let Some(how) = node.exited()?
-                && !is_forgiven
+                && !may_exit
             {
                 let tail = node.log_tail();
                 let last: Vec<&str> = tail.lines().rev().take(3).collect();
-                self.alarming
+                self.unexpected_errors
                     .push(format!("{how}, without being killed: {}", last.join(" / ")));
             }
             if !node.is_running() {
-                // What it suffered is over: the first start must succeed.
-                self.forgive_no_more(&[index]);
+                // The fault is over, so the first restart must succeed.
+                self.disallow_exit(&[index]);
                 self.start(index)?;
             }
         }
         Ok(())
     }
 
-    /// Until it is started again, this member may end by itself: it suffered something that it need not survive.
-    pub(crate) fn forgive(&mut self, node: usize) {
+    /// Allows the member to exit until its next start, because of a fault that it need not survive.
+    pub(crate) fn allow_exit(&mut self, node: usize) {
         let from = self.nodes[node].log_bytes();
-        self.forgiven.push(Forgiven {
+        self.exit_windows.push(ExitWindow {
             node,
             from,
             to: None,
         });
     }
 
-    /// From now on these members may not end by themselves any more.
-    pub(crate) fn forgive_no_more(&mut self, nodes: &[usize]) {
-        for stretch in &mut self.forgiven {
-            if stretch.to.is_none() && nodes.contains(&stretch.node) {
-                stretch.to = Some(self.nodes[stretch.node].log_bytes());
+    /// Treats any further exit of these members as an error.
+    pub(crate) fn disallow_exit(&mut self, nodes: &[usize]) {
+        for window in &mut self.exit_windows {
+            if window.to.is_none() && nodes.contains(&window.node) {
+                window.to = Some(self.nodes[window.node].log_bytes());
             }
         }
     }
 
-    /// Lines of the logs that tell of a defect and are not forgiven.
-    pub(crate) fn alarming_lines(&self) -> Vec<String> {
-        const MARKS: [&str; 5] = [
+    /// Returns the log lines outside of exit windows that indicate a bug.
+    pub(crate) fn unexpected_log_errors(&self) -> Vec<String> {
+        const MARKERS: [&str; 5] = [
             "panic:",
             "panicked at",
             "\"level\":\"panic\"",
@@ -208,16 +212,16 @@ impl Cluster {
             let log = std::fs::read(node.log_path()).unwrap_or_default();
             let mut at = 0;
             for line in log.split_inclusive(|&byte| byte == b'\n') {
-                let forgiven = self.forgiven.iter().any(|stretch| {
-                    stretch.node == node.index
-                        && at >= stretch.from
-                        && stretch.to.is_none_or(|to| at < to)
+                let exit_windows = self.exit_windows.iter().any(|window| {
+                    window.node == node.index
+                        && at >= window.from
+                        && window.to.is_none_or(|to| at < to)
                 });
                 at += line.len() as u64;
                 let line = String::from_utf8_lossy(line);
-                if !forgiven && MARKS.iter().any(|mark| line.contains(mark)) {
-                    let shown: String = line.trim_end().chars().take(400).collect();
-                    found.push(format!("{} wrote: {shown}", node.name()));
+                if !exit_windows && MARKERS.iter().any(|mark| line.contains(mark)) {
+                    let excerpt: String = line.trim_end().chars().take(400).collect();
+                    found.push(format!("{} wrote: {excerpt}", node.name()));
                 }
             }
         }
@@ -240,7 +244,7 @@ fn urls(network: Option<&Network>, node: usize) -> anyhow::Result<(String, Strin
     ))
 }
 
-/// The first line that the binary prints for `--version`.
+/// Returns the first line of the binary's `--version` output.
 pub(crate) fn version(binary: &Path) -> anyhow::Result<String> {
     let output = std::process::Command::new(binary)
         .arg("--version")
@@ -251,10 +255,10 @@ pub(crate) fn version(binary: &Path) -> anyhow::Result<String> {
         "{} --version failed",
         binary.display()
     );
-    let said = String::from_utf8_lossy(&output.stdout);
-    match said.lines().next() {
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    match stdout.lines().next() {
         Some(line) if !line.trim().is_empty() => Ok(line.trim().to_owned()),
-        _ => bail!("{} --version says nothing", binary.display()),
+        _ => bail!("{} --version printed nothing", binary.display()),
     }
 }
 
@@ -264,12 +268,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_that_fails_its_first_start_after_a_fault_is_not_forgiven() -> anyhow::Result<()> {
-        let folder = tempfile::tempdir()?;
-        let shape = Shape {
-            // A server that ends at once.
+    fn failed_restart_after_a_fault_is_an_unexpected_error() -> anyhow::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let spec = ClusterSpec {
+            // A server that exits immediately.
             binary: PathBuf::from("/bin/false"),
-            folder: folder.path().to_owned(),
+            dir: dir.path().to_owned(),
             faults: Vec::new(),
             members: 1,
             spares: 0,
@@ -278,11 +282,11 @@ mod tests {
             flags: Vec::new(),
             timeout: Duration::from_secs(1),
         };
-        let (mut cluster, _world) = Cluster::new(&shape)?;
-        cluster.forgive(0);
-        holdfast_testkit::eventually("an alarm", || {
+        let (mut cluster, _world) = Cluster::new(&spec)?;
+        cluster.allow_exit(0);
+        holdfast_testkit::eventually("an unexpected error", || {
             cluster.restart(&[0]).unwrap();
-            !cluster.alarming.is_empty()
+            !cluster.unexpected_errors.is_empty()
         });
         Ok(())
     }

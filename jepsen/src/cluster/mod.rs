@@ -1,28 +1,28 @@
-//! Clusters of one or more real processes under faults: Holdfast, or any server that takes etcd's flags.
+//! Jepsen-style tests of real processes: Holdfast, or any server that accepts etcd's flags.
 //!
-//! A run starts members, lets clients and watchers use them, breaks something again and again, and checks everything
-//! that anybody was told against the history that the members show in the end. `docs/jepsen.md` says how to use it.
+//! A run starts a cluster, runs a workload while a nemesis injects faults, and checks the recorded history against the
+//! final state of the members. See `docs/jepsen.md` for usage.
 //!
-//! - [`run`], `conditions`, `finish`: one run from its conditions to its verdict;
-//! - `members`, `node`, `network`, `mount`: the processes and what they run on;
-//! - `workload`, `leases`, `traffic`, `watch`, `connection`: who uses the cluster, and how;
-//! - `fault`: what is broken, and the proof that it was;
-//! - `history`, `model`: what is recorded, and what a store must do;
-//! - `check`: whether it did; `robustness`: the same question, put to etcd's robustness suite;
-//! - `report`, `suite`, `command`: pages, many runs, the command line.
+//! - [`run`], `config`, `final_state`: one run, from its configuration to its verdict;
+//! - `members`, `node`, `network`, `mount`: the processes and their environment;
+//! - `workload`, `leases`, `traffic`, `watch`, `connection`: generators and clients;
+//! - `nemesis`: fault injection;
+//! - `history`, `model`: the recorded history and the sequential specification;
+//! - `checker`: our checkers; `robustness`: those of etcd's robustness suite;
+//! - `report`, `suite`, `cli`: HTML reports, suites of runs, and the command line.
 
-mod check;
-pub mod command;
-mod conditions;
+mod checker;
+pub mod cli;
+mod config;
 mod connection;
 mod convergence;
-mod fault;
-mod finish;
+mod final_state;
 mod history;
 mod leases;
 mod members;
 mod model;
 mod mount;
+mod nemesis;
 mod network;
 mod node;
 mod report;
@@ -35,6 +35,6 @@ mod watch;
 mod workload;
 mod world;
 
-pub use check::{Gap, Measures, Verdict, Violation};
-pub use conditions::Conditions;
-pub use run::{check_again, run};
+pub use checker::{Gap, Stats, Verdict, Violation};
+pub use config::RunConfig;
+pub use run::{recheck, run};

@@ -1,6 +1,6 @@
-//! What an etcd v3 store does with a request, as a pure function: the sequential specification that a run is held to.
+//! The model: the sequential specification of an etcd v3 store, as a pure function.
 //!
-//! Keys and values are text here, since a history is read by people, too.
+//! Keys and values are strings, to keep histories readable.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -14,31 +14,31 @@ pub(crate) struct Kv {
     pub(crate) key: String,
     #[serde(rename = "v")]
     pub(crate) value: String,
-    /// Revision of its creation.
+    /// The create revision.
     #[serde(rename = "c")]
     pub(crate) created: i64,
-    /// Revision of its last write.
+    /// The mod revision.
     #[serde(rename = "m")]
     pub(crate) modified: i64,
-    /// Writes since its creation, that one included.
+    /// Number of writes, including the creation.
     #[serde(rename = "n")]
     pub(crate) version: i64,
-    /// The lease whose end deletes the key; 0 for none.
+    /// The attached lease, or 0.
     #[serde(rename = "l", default, skip_serializing_if = "is_zero")]
     pub(crate) lease: i64,
 }
 
-/// What a client asks for.
+/// A client operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "f", rename_all = "snake_case")]
 pub(crate) enum Op {
     Put {
         key: String,
         value: String,
-        /// Whether the answer shall show what was there before.
+        /// Whether to return the previous value.
         #[serde(default, skip_serializing_if = "is_false")]
         previous: bool,
-        /// The lease to attach the key to; 0 for none.
+        /// The lease to attach the key to, or 0.
         #[serde(default, skip_serializing_if = "is_zero")]
         lease: i64,
     },
@@ -49,7 +49,7 @@ pub(crate) enum Op {
     },
     Get {
         key: String,
-        /// Whether the member may answer from its own state, which may be old.
+        /// Whether the member may serve the read from its local state, which may be stale.
         #[serde(default, skip_serializing_if = "is_false")]
         serializable: bool,
     },
@@ -64,23 +64,23 @@ pub(crate) enum Op {
         #[serde(rename = "else")]
         otherwise: Vec<Step>,
     },
-    /// Forget what is no longer needed to read at this revision and above.
+    /// Discards the history below this revision.
     Compact { revision: i64 },
-    /// A new lease of that many seconds.
+    /// Grants a lease with a TTL in seconds.
     Grant { lease: i64, ttl: i64 },
-    /// End a lease, and delete what is attached to it.
+    /// Revokes a lease and deletes its keys.
     Revoke { lease: i64 },
-    /// Renew a lease.
+    /// Renews a lease.
     KeepAlive { lease: i64 },
-    /// What is left of a lease, and what is attached to it.
+    /// Returns the remaining TTL of a lease and its keys.
     TimeToLive { lease: i64 },
 }
 
-/// What must hold for the first branch of a transaction.
+/// A comparison in a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Condition {
-    /// The key was last written at this revision; 0 where there is no key.
+    /// The key has this mod revision, where 0 means that it does not exist.
     Modified(String, i64),
     /// The key exists and has this value.
     Value(String, String),
@@ -95,7 +95,7 @@ pub(crate) enum Step {
     Get(String),
 }
 
-/// What a server answers, without the header.
+/// The body of a response, without the header.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Body {
@@ -112,18 +112,18 @@ pub(crate) enum Body {
     },
     Txn {
         succeeded: bool,
-        steps: Vec<Done>,
+        steps: Vec<StepResult>,
     },
     Compact,
     Grant {
         ttl: i64,
     },
     Revoke,
-    /// Seconds; 0 if there is no such lease.
+    /// The TTL in seconds, or 0 if the lease does not exist.
     KeepAlive {
         ttl: i64,
     },
-    /// Seconds that are left; seconds that were granted, 0 if there is no such lease; keys in order.
+    /// The remaining TTL, the granted TTL (0 if the lease does not exist), and the sorted keys.
     TimeToLive {
         ttl: i64,
         granted: i64,
@@ -131,10 +131,10 @@ pub(crate) enum Body {
     },
 }
 
-/// The answer to a [`Step`].
+/// The result of a [`Step`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Done {
+pub(crate) enum StepResult {
     Put,
     Delete(i64),
     Get(Option<Kv>),
@@ -143,7 +143,7 @@ pub(crate) enum Done {
 /// One change of one key, as watchers see it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Change {
-    /// Revision at which it happened.
+    /// The revision of the change.
     #[serde(rename = "r")]
     pub(crate) revision: i64,
     #[serde(rename = "k")]
@@ -151,7 +151,7 @@ pub(crate) struct Change {
     /// The key after the change; `None` after a deletion.
     #[serde(rename = "kv", default, skip_serializing_if = "Option::is_none")]
     pub(crate) after: Option<Kv>,
-    /// What the key was before that, if it existed; only where the watcher asked for it.
+    /// The previous value, if the key existed and the watcher requested it.
     #[serde(rename = "p", default, skip_serializing_if = "Option::is_none")]
     pub(crate) previous: Option<Kv>,
 }
@@ -165,7 +165,7 @@ fn is_zero(value: &i64) -> bool {
 }
 
 impl Op {
-    /// Whether the answer must be as new as everything acknowledged before.
+    /// Returns whether the response must reflect all previously acknowledged writes.
     pub(crate) fn is_linearizable(&self) -> bool {
         !matches!(
             self,
@@ -176,13 +176,13 @@ impl Op {
                 serializable: true,
                 ..
             }
-            // Their content comes from the leader, but their revision is the member's own.
+            // The body comes from the leader, but the revision is the member's own.
             | Op::KeepAlive { .. }
                 | Op::TimeToLive { .. }
         )
     }
 
-    /// Whether it might change something.
+    /// Returns whether the operation may change the store.
     pub(crate) fn may_write(&self) -> bool {
         match self {
             Op::Put { .. } | Op::Delete { .. } | Op::Revoke { .. } => true,
@@ -201,7 +201,7 @@ impl Op {
         }
     }
 
-    /// The values that it may write. They are unique, so they identify the operation.
+    /// Returns the values that the operation may write. They are unique, so they identify it.
     pub(crate) fn values(&self) -> Vec<&str> {
         match self {
             Op::Put { value, .. } => vec![value],
@@ -228,7 +228,7 @@ pub(crate) struct State {
 }
 
 impl State {
-    /// The empty store, whose revision is 1.
+    /// Creates an empty store at revision 1.
     pub(crate) fn new() -> State {
         State {
             kvs: BTreeMap::new(),
@@ -244,7 +244,7 @@ impl State {
         self.kvs.get(key)
     }
 
-    /// The keys that begin with `prefix`, in order.
+    /// Returns the keys that start with `prefix`, in order.
     pub(crate) fn list(&self, prefix: &str) -> impl Iterator<Item = &Kv> {
         let prefix = prefix.to_owned();
         self.kvs
@@ -255,8 +255,8 @@ impl State {
             .into_iter()
     }
 
-    /// What `op` answers and changes in this state. Changes take the next revision; without changes there is no new
-    /// one. The answer is `None` if it depends on time and not only on keys, as with leases.
+    /// Returns the response to `op` and the changes that it makes in this state. Changes get the next revision, and
+    /// without changes there is no new revision. The response is `None` if it depends on time, as for leases.
     pub(crate) fn evaluate(&self, op: &Op) -> (Option<Body>, Vec<Change>) {
         let (body, changes) = match op {
             Op::Put {
@@ -305,7 +305,7 @@ impl State {
         (Some(body), changes)
     }
 
-    /// What the end of a lease changes: its keys are deleted, in order.
+    /// Returns the changes caused by the end of a lease: the deletion of its keys, in order.
     pub(crate) fn end_of(&self, lease: i64) -> Vec<Change> {
         let attached = self.kvs.values().filter(|kv| kv.lease == lease);
         attached.filter_map(|kv| self.delete(&kv.key)).collect()
@@ -320,21 +320,21 @@ impl State {
         }
     }
 
-    /// A branch never names a key twice, so no step sees what another one did.
-    fn steps(&self, steps: &[Step]) -> (Vec<Done>, Vec<Change>) {
+    /// A branch never uses a key twice, so its steps are independent.
+    fn steps(&self, steps: &[Step]) -> (Vec<StepResult>, Vec<Change>) {
         let mut changes = Vec::new();
         let done = steps.iter().map(|step| match step {
             Step::Put(key, value) => {
                 changes.push(self.put(key, value, 0));
-                Done::Put
+                StepResult::Put
             }
             Step::Delete(key) => {
                 let change = self.delete(key);
                 let deleted = i64::from(change.is_some());
                 changes.extend(change);
-                Done::Delete(deleted)
+                StepResult::Delete(deleted)
             }
-            Step::Get(key) => Done::Get(self.get(key).cloned()),
+            Step::Get(key) => StepResult::Get(self.get(key).cloned()),
         });
         (done.collect(), changes)
     }

@@ -1,9 +1,8 @@
-//! A disk whose power can be cut: an ext4 image on a loop device, ended by the file system's own shutdown call.
+//! A disk that supports power cuts: an ext4 image on a loop device, shut down with `EXT4_IOC_SHUTDOWN`.
 //!
-//! After the cut every read and write fails, and what was not synced from the page cache is gone after the next mount.
-//! The image is mounted with a journal that commits every five minutes, so that almost nothing survives by luck. This
-//! does not show sectors torn in the middle, writes that reach the disk out of order, or the loss of what was written
-//! past the page cache; the simulated disk does.
+//! After the cut all reads and writes fail, and unsynced data in the page cache is gone after the next mount. The
+//! journal commit interval is five minutes, so almost nothing survives by chance. This does not model torn sectors,
+//! reordered writes, or the loss of direct I/O. The simulated disk does.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
@@ -12,94 +11,94 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 
-/// How the file system ends.
+/// How the file system is shut down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cut {
-    /// Nothing more is written, the journal included: a power cut.
+    /// Nothing is flushed, not even the journal, as in a power cut.
     Hard = 2,
-    /// The journal's open transaction is still written: unsynced names and sizes survive.
+    /// The open journal transaction is flushed, so unsynced names and sizes survive.
     JournalFirst = 1,
-    /// Everything is still written, as if the kernel stopped between two writes.
+    /// Everything is flushed, as if the kernel stopped between two writes.
     AllFirst = 0,
 }
 
-/// Stays running and cuts at each input line, since python starts slowly. The ioctl is `EXT4_IOC_SHUTDOWN`.
-const CUTTER: &str = "\
+/// Issues `EXT4_IOC_SHUTDOWN` for each input line. It stays running because Python is slow to start.
+const SHUTDOWN_SCRIPT: &str = "\
 import fcntl, os, struct, sys
 for line in sys.stdin:
     how, path = line.rstrip('\\n').split(' ', 1)
-    folder = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
-    fcntl.ioctl(folder, 0x8004587D, struct.pack('I', int(how)))
-    os.close(folder)
+    fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+    fcntl.ioctl(fd, 0x8004587D, struct.pack('I', int(how)))
+    os.close(fd)
     print('cut', flush=True)
 ";
 
-/// How long a file system may stay busy after its last process has ended.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// How long a file system may stay busy after its last process has exited.
+const UNMOUNT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A mounted image. Unmounted when dropped.
 #[derive(Debug)]
 pub(crate) struct Disk {
     image: PathBuf,
     mount: PathBuf,
-    cutter: Child,
-    orders: ChildStdin,
-    answers: BufReader<ChildStdout>,
+    helper: Child,
+    stdin: ChildStdin,
+    stdout: BufReader<ChildStdout>,
 }
 
-/// Why power cannot be cut on this machine, if it cannot.
-pub(crate) fn impossible() -> Option<String> {
+/// Returns why power cuts are unsupported on this machine, if they are.
+pub(crate) fn unsupported_reason() -> Option<String> {
     if !rustix::process::geteuid().is_root() {
         return Some("only root may mount".to_owned());
     }
-    let folder = match tempfile::tempdir() {
-        Ok(folder) => folder,
+    let dir = match tempfile::tempdir() {
+        Ok(dir) => dir,
         Err(error) => return Some(error.to_string()),
     };
-    let mount = folder.path().join("probe");
-    let tried = Disk::new(folder.path(), &mount, 8 << 20).and_then(|mut disk| disk.cut(Cut::Hard));
+    let mount = dir.path().join("probe");
+    let tried = Disk::new(dir.path(), &mount, 8 << 20).and_then(|mut disk| disk.cut(Cut::Hard));
     tried.err().map(|error| format!("{error:#}"))
 }
 
 impl Disk {
-    /// Makes an image of at most that many bytes in `folder` and mounts it.
-    pub(crate) fn new(folder: &Path, mount: &Path, bytes: u64) -> anyhow::Result<Disk> {
-        let image = folder.join("disk.img");
+    /// Creates a sparse image of `bytes` bytes in `dir` and mounts it.
+    pub(crate) fn new(dir: &Path, mount: &Path, bytes: u64) -> anyhow::Result<Disk> {
+        let image = dir.join("disk.img");
         std::fs::File::create(&image)?.set_len(bytes)?;
         std::fs::create_dir(mount)?;
         run(Command::new("mkfs.ext4").args(["-q", "-F"]).arg(&image))?;
-        let mut cutter = Command::new("python3")
-            .args(["-c", CUTTER])
+        let mut helper = Command::new("python3")
+            .args(["-c", SHUTDOWN_SCRIPT])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
             .context("cannot start python3")?;
-        let orders = cutter.stdin.take().context("a pipe")?;
-        let answers = BufReader::new(cutter.stdout.take().context("a pipe")?);
+        let stdin = helper.stdin.take().context("a pipe")?;
+        let stdout = BufReader::new(helper.stdout.take().context("a pipe")?);
         // If the mount fails, dropping the disk cleans up.
         let disk = Disk {
             image,
             mount: mount.to_owned(),
-            cutter,
-            orders,
-            answers,
+            helper,
+            stdin,
+            stdout,
         };
         disk.mount("rw")?;
         run(Command::new("chmod").arg("700").arg(mount))?;
         Ok(disk)
     }
 
-    /// Cuts the power. On return every access fails.
+    /// Cuts the power. Afterwards every access fails.
     pub(crate) fn cut(&mut self, how: Cut) -> anyhow::Result<()> {
         let how = how as u32;
-        writeln!(self.orders, "{how} {}", self.mount.display())?;
-        let mut answer = String::new();
-        self.answers.read_line(&mut answer)?;
-        ensure!(answer == "cut\n", "the file system refused to be shut down");
+        writeln!(self.stdin, "{how} {}", self.mount.display())?;
+        let mut reply = String::new();
+        self.stdout.read_line(&mut reply)?;
+        ensure!(reply == "cut\n", "failed to shut down the file system");
         Ok(())
     }
 
-    /// Switches the disk on again: unmounts it, once no process uses it, and mounts it, which replays the journal.
+    /// Restores the power: unmounts the disk once it is unused, and mounts it again, which replays the journal.
     pub(crate) fn restore(&self) -> anyhow::Result<()> {
         self.unmount()?;
         self.mount("rw")
@@ -107,13 +106,13 @@ impl Disk {
 
     /// Like [`Disk::restore`], but the disk is read-only afterwards.
     pub(crate) fn restore_read_only(&self) -> anyhow::Result<()> {
-        // The journal can be replayed only into a file system that may be written.
+        // Replaying the journal requires a writable mount.
         self.restore()?;
         self.unmount()?;
         self.mount("ro")
     }
 
-    /// Ends all writing, as the file system does when it meets an error.
+    /// Aborts the journal, as ext4 does on an error, so that all writes fail.
     pub(crate) fn abort(&self) -> anyhow::Result<()> {
         run(Command::new("mount")
             .args(["-o", "remount,abort"])
@@ -123,7 +122,7 @@ impl Disk {
     fn unmount(&self) -> anyhow::Result<()> {
         let since = Instant::now();
         while let Err(error) = run(Command::new("umount").arg(&self.mount)) {
-            if since.elapsed() > PATIENCE {
+            if since.elapsed() > UNMOUNT_TIMEOUT {
                 bail!(error);
             }
             std::thread::sleep(Duration::from_millis(20));
@@ -141,10 +140,10 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // Best effort: a test that failed must not leave a mount or a process behind.
+        // Best effort: a failed test must not leak a mount or a process.
         run(Command::new("umount").arg("-l").arg(&self.mount)).ok();
-        self.cutter.kill().ok();
-        self.cutter.wait().ok();
+        self.helper.kill().ok();
+        self.helper.wait().ok();
     }
 }
 
@@ -152,7 +151,7 @@ fn run(command: &mut Command) -> anyhow::Result<()> {
     let output = command
         .output()
         .with_context(|| format!("cannot run {command:?}"))?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{command:?}: {}", said.trim());
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{command:?}: {}", stderr.trim());
     Ok(())
 }

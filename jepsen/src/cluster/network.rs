@@ -1,12 +1,12 @@
-//! The network of one cluster: a namespace for each member, all on one bridge, which drops chosen packets.
+//! The network of a cluster: one namespace per member, connected by a bridge that drops selected packets.
 //!
 //! ```text
 //! n1 eth0 --- p1 \
 //! n2 eth0 --- p2 - br0 (hub namespace; nft decides by port in and port out) - pc --- harness (clients)
 //! n3 eth0 --- p3 /
 //! ```
-//! Everybody reaches a member under the same address, whatever is cut. Clients come in by a port of their own, so that
-//! a cut between members leaves every member reachable for its clients.
+//! A member has the same address for all its peers and clients. Clients use a separate bridge port, so that every
+//! member stays reachable for its clients during a partition.
 
 use std::fmt::Write as _;
 use std::fs::{File, OpenOptions};
@@ -17,22 +17,22 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::shell::{run, run_with_input, try_run};
 
-/// Networks that may exist on one machine at a time.
-const NUMBERS: u8 = 32;
+/// Maximum number of concurrent networks on one machine.
+const MAX_NETWORKS: u8 = 32;
 
-/// What happens to packets from one member to another.
+/// Which packets to drop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Loss {
     All,
-    /// This percentage, at random.
+    /// This percentage of packets, at random.
     Percent(u8),
-    /// Those that go to this TCP port.
+    /// Packets to this TCP port.
     ToPort(u16),
-    /// Those that are longer than this many bytes.
+    /// Packets longer than this many bytes.
     LongerThan(usize),
 }
 
-/// Packets in one direction.
+/// A rule that drops packets in one direction between two members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Cut {
     pub(crate) from: usize,
@@ -40,20 +40,20 @@ pub(crate) struct Cut {
     pub(crate) loss: Loss,
 }
 
-/// How many packets a cut has dropped.
+/// A cut and the number of packets that it dropped.
 pub(crate) type Dropped = (Cut, u64);
 
-/// Taken down when dropped.
+/// The namespaces and links of a cluster. They are removed on drop.
 #[derive(Debug)]
 pub(crate) struct Network {
     number: u8,
     nodes: usize,
-    /// Reserves the number, so that leftovers of an earlier network with this number may be removed.
+    /// Reserves the number, which makes it safe to remove leftovers of an earlier network with that number.
     _lock: File,
 }
 
-/// Why this machine cannot have such a network; `None` if it can.
-pub(crate) fn impossible() -> Option<String> {
+/// Returns why network namespaces are unsupported on this machine, if they are.
+pub(crate) fn unsupported_reason() -> Option<String> {
     if !rustix::process::geteuid().is_root() {
         return Some("network namespaces need root".to_owned());
     }
@@ -71,7 +71,7 @@ pub(crate) fn impossible() -> Option<String> {
 
 impl Network {
     pub(crate) fn new(nodes: usize) -> anyhow::Result<Network> {
-        let (number, lock) = take_number()?;
+        let (number, lock) = reserve_number()?;
         let network = Network {
             number,
             nodes,
@@ -80,7 +80,7 @@ impl Network {
         network.remove();
         network
             .build()
-            .context("cannot make the cluster's network")?;
+            .context("cannot create the cluster's network")?;
         Ok(network)
     }
 
@@ -114,12 +114,12 @@ impl Network {
         self.cut(&[])
     }
 
-    /// Where everybody reaches a member.
+    /// Returns the IP address of a member.
     pub(crate) fn address(&self, node: usize) -> String {
         format!("10.213.{}.{}", self.number, 11 + node)
     }
 
-    /// The namespace that a member's process must run in.
+    /// Returns the network namespace of a member.
     pub(crate) fn namespace(&self, node: usize) -> String {
         format!("hfj{}-n{}", self.number, node + 1)
     }
@@ -132,9 +132,9 @@ impl Network {
         format!("hfj{}", self.number)
     }
 
-    /// Drops exactly these packets from now on, and counts from zero. Without cuts, the network is healed.
+    /// Replaces the active cuts and resets their counters. An empty list heals the network.
     pub(crate) fn cut(&self, cuts: &[Cut]) -> anyhow::Result<()> {
-        // One transaction: no packet meets half of the rules. The table is added first so that it can be deleted.
+        // One nft transaction, so that the rules change atomically. Adding the table first makes the delete succeed.
         let mut rules = String::from(
             "add table bridge jepsen\ndelete table bridge jepsen\ntable bridge jepsen {\n  \
              chain cuts {\n    type filter hook forward priority 0; policy accept;\n",
@@ -157,7 +157,7 @@ impl Network {
         run_with_input(&inside(&self.hub(), "nft -f -"), &rules).map(drop)
     }
 
-    /// How many packets each cut in force has dropped.
+    /// Returns the number of packets that each active cut has dropped.
     pub(crate) fn dropped(&self, cuts: &[Cut]) -> anyhow::Result<Vec<Dropped>> {
         let rules = run(&inside(&self.hub(), "nft list chain bridge jepsen cuts"))?;
         let counts = rules.lines().filter_map(|line| {
@@ -168,29 +168,29 @@ impl Network {
         Ok(cuts.iter().copied().zip(counts).collect())
     }
 
-    /// Slows down what a member sends: with a delay if the kernel supports that, else with a narrow link, before which
-    /// packets wait. Returns which.
+    /// Slows down a member's outbound traffic, with a netem delay if the kernel supports it and a rate limit otherwise.
+    /// Returns a description of the method.
     pub(crate) fn slow_down(&self, node: usize) -> anyhow::Result<&'static str> {
         let add = inside(&self.namespace(node), "tc qdisc add dev eth0 root");
         if run(&format!("{add} netem delay 60ms 30ms limit 5000")).is_ok() {
-            return Ok("60 ms later, give or take 30");
+            return Ok("delayed by 60 ms with 30 ms of jitter");
         }
         run(&format!("{add} tbf rate 200kbit burst 2000 latency 800ms"))?;
         Ok("at 200 kbit/s")
     }
 
-    /// Ends [`slow_down`](Network::slow_down), and tells how many packets had to wait.
+    /// Undoes [`slow_down`](Network::slow_down), and returns the number of delayed packets.
     pub(crate) fn speed_up(&self, node: usize) -> anyhow::Result<u64> {
         let name = self.namespace(node);
-        let said = run(&inside(&name, "tc -s qdisc show dev eth0"))?;
+        let output = run(&inside(&name, "tc -s qdisc show dev eth0"))?;
         run(&inside(&name, "tc qdisc del dev eth0 root"))?;
-        // netem delays every packet, so the packets sent count; tbf counts the packets that it held back.
-        let counter = if said.contains("netem") {
+        // netem delays every packet, so use the number sent. tbf counts the packets that it throttled.
+        let counter = if output.contains("netem") {
             " bytes "
         } else {
             "overlimits "
         };
-        let count = said.split_once(counter).and_then(|(_, rest)| {
+        let count = output.split_once(counter).and_then(|(_, rest)| {
             rest.split(|c: char| !c.is_ascii_digit())
                 .next()?
                 .parse()
@@ -199,7 +199,7 @@ impl Network {
         count.with_context(|| format!("the output of tc has no counter `{counter}`"))
     }
 
-    /// Removes whatever exists under this number, processes included.
+    /// Removes all namespaces, links and processes that belong to this network number.
     fn remove(&self) {
         for node in 0..16 {
             let name = self.namespace(node);
@@ -210,7 +210,7 @@ impl Network {
                 .split_whitespace()
                 .filter_map(|pid| Pid::from_raw(pid.parse().ok()?))
             {
-                // Every process in there belongs to this cluster, and may be gone by now.
+                // Every process in the namespace belongs to this cluster. It may have exited already.
                 let _ = kill_process(pid, Signal::KILL);
             }
             try_run(&format!("ip netns del {name}"));
@@ -226,10 +226,10 @@ impl Drop for Network {
     }
 }
 
-/// The command line that runs `line` in a namespace.
+/// Returns a command line that runs `line` in a namespace.
 ///
-/// `ip netns exec` and `ip -n` would also copy all mounts. A copy can keep the dead disk of a test of power cuts alive, and
-/// then that test never ends.
+/// `ip netns exec` and `ip -n` would also copy all mounts. Such a copy can keep the shut-down disk of a power cut test
+/// busy, which makes that test hang.
 fn inside(namespace: &str, line: &str) -> String {
     format!("nsenter --net=/run/netns/{namespace} {line}")
 }
@@ -238,8 +238,8 @@ fn port(node: usize) -> String {
     format!("p{}", node + 1)
 }
 
-fn take_number() -> anyhow::Result<(u8, File)> {
-    for number in 1..=NUMBERS {
+fn reserve_number() -> anyhow::Result<(u8, File)> {
+    for number in 1..=MAX_NETWORKS {
         let path = std::env::temp_dir().join(format!("holdfast-jepsen-{number}.lock"));
         let file = OpenOptions::new()
             .create(true)
@@ -250,5 +250,5 @@ fn take_number() -> anyhow::Result<(u8, File)> {
             return Ok((number, file));
         }
     }
-    bail!("{NUMBERS} clusters run already: end some first")
+    bail!("{MAX_NETWORKS} clusters are already running: stop some first")
 }

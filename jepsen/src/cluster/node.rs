@@ -1,4 +1,4 @@
-//! One member: a real process with its place in the network and its data folder. It can be started, stopped and killed.
+//! The process of one member, which can be started, paused and killed.
 
 use std::fs::{File, OpenOptions};
 use std::io::{Read, Seek, SeekFrom};
@@ -12,57 +12,57 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 
-/// How much of the end of the log is shown after a failure.
-const SHOWN_BYTES: u64 = 4 << 10;
-/// How long a process may take to reach the state that a signal asks for.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// How long it may take to end by itself, on a machine that is busy.
-const END_PATIENCE: Duration = Duration::from_secs(30);
+/// How much of the log to show after a failure.
+const LOG_TAIL_BYTES: u64 = 4 << 10;
+/// How long a process may take to react to SIGSTOP or SIGCONT.
+const SIGNAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a process may take to exit on a loaded machine.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What a member is started with.
+/// The start configuration of a member.
 #[derive(Clone, Debug)]
 pub(crate) struct Setup {
     pub(crate) binary: PathBuf,
-    /// Where its log and, unless mounted elsewhere, its data are.
-    pub(crate) folder: PathBuf,
+    /// The directory for its log and, unless mounted elsewhere, its data.
+    pub(crate) dir: PathBuf,
     pub(crate) data_dir: PathBuf,
-    /// The network namespace to run in; `None` for the harness's own.
+    /// The network namespace to run in, or `None` for that of the harness.
     pub(crate) namespace: Option<String>,
     pub(crate) client_url: String,
     pub(crate) peer_url: String,
-    /// More flags, the same for all.
+    /// Extra flags, the same for all members.
     pub(crate) flags: Vec<String>,
-    /// Variables of its environment.
+    /// Environment variables.
     pub(crate) environment: Vec<(String, String)>,
-    /// Whether its log goes through the page cache in every life, not only in every second one.
+    /// Whether the WAL uses the page cache in every incarnation, instead of every other one.
     pub(crate) always_caches_log: bool,
 }
 
-/// A member, running or not. Killed when dropped.
+/// A member, running or not. Its process is killed on drop.
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) index: usize,
     pub(crate) setup: Setup,
-    /// How often the member was started. Clients record this with each operation.
-    lives: Arc<AtomicU64>,
+    /// The number of starts. Clients record it with each operation.
+    incarnations: Arc<AtomicU64>,
     child: Option<Child>,
 }
 
-/// What a starting member is told about the cluster.
+/// The cluster bootstrap flags of a member.
 #[derive(Clone, Debug)]
 pub(crate) struct Membership {
     /// `n1=http://..,n2=..`
     pub(crate) initial_cluster: String,
-    /// `new`, or `existing` for one that joins.
+    /// `new`, or `existing` for a joining member.
     pub(crate) state: &'static str,
 }
 
 impl Node {
-    pub(crate) fn new(index: usize, setup: Setup, lives: Arc<AtomicU64>) -> Node {
+    pub(crate) fn new(index: usize, setup: Setup, incarnations: Arc<AtomicU64>) -> Node {
         Node {
             index,
             setup,
-            lives,
+            incarnations,
             child: None,
         }
     }
@@ -75,16 +75,16 @@ impl Node {
         self.child.is_some()
     }
 
-    /// Starts the process and does not wait for it to serve.
+    /// Starts the process, without waiting for it to serve.
     pub(crate) fn start(&mut self, membership: &Membership) -> anyhow::Result<()> {
-        ensure!(self.child.is_none(), "{} runs already", self.name());
+        ensure!(self.child.is_none(), "{} is already running", self.name());
         let setup = &self.setup;
         let log = OpenOptions::new()
             .create(true)
             .append(true)
             .open(self.log_path())?;
         let mut command = match &setup.namespace {
-            // Not `ip netns exec`, which makes a mount namespace too: that would keep a dead file system alive.
+            // Not `ip netns exec`: it also creates a mount namespace, which would keep a shut-down file system busy.
             Some(namespace) => {
                 let mut command = Command::new("nsenter");
                 command
@@ -110,29 +110,29 @@ impl Node {
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log);
-        // A power cut takes only what the page cache held, so the log must go through it. Every second life writes past
-        // it, to test both ways, each on the files that the other one left.
-        let life = self.lives.load(Ordering::SeqCst) + self.index as u64;
-        if setup.always_caches_log || life % 2 == 1 {
+        // A power cut only loses data in the page cache, so the WAL must use it. Every other incarnation uses direct
+        // I/O instead, which tests each mode on the files that the other one wrote.
+        let incarnation = self.incarnations.load(Ordering::SeqCst) + self.index as u64;
+        if setup.always_caches_log || incarnation % 2 == 1 {
             command.env("ETCD_WAL_DIRECT_WRITES", "false");
         }
         let child = command
             .spawn()
             .with_context(|| format!("cannot start {}", setup.binary.display()))?;
         self.child = Some(child);
-        self.lives.fetch_add(1, Ordering::SeqCst);
+        self.incarnations.fetch_add(1, Ordering::SeqCst);
         Ok(())
     }
 
-    /// SIGKILL, and waits until the process is gone. Returns the proof that the signal ended it.
+    /// Sends SIGKILL and waits for the exit. Returns evidence that the signal terminated the process.
     pub(crate) fn kill(&mut self) -> anyhow::Result<String> {
         let mut child = self
             .child
             .take()
-            .with_context(|| format!("{} does not run", name(self.index)))?;
+            .with_context(|| format!("{} is not running", name(self.index)))?;
         if let Some(status) = child.try_wait()? {
             bail!(
-                "{} had ended by itself with {status}:\n{}",
+                "{} had already exited with {status}:\n{}",
                 self.name(),
                 self.log_tail()
             );
@@ -142,45 +142,48 @@ impl Node {
         let status = child.wait()?;
         ensure!(
             status.signal() == Some(9),
-            "{} ended with {status}",
+            "{} exited with {status}",
             self.name()
         );
-        Ok(format!("{} (pid {pid}) ended by signal 9", self.name()))
+        Ok(format!(
+            "{} (pid {pid}) terminated by signal 9",
+            self.name()
+        ))
     }
 
-    /// Like [`Node::kill`], but the process may have ended by itself. Tells how it ended.
+    /// Like [`Node::kill`], but the process may have exited already. Returns a description of its exit.
     pub(crate) fn kill_or_reap(&mut self) -> anyhow::Result<String> {
         let Some(mut child) = self.child.take() else {
-            return Ok(format!("{} did not run", self.name()));
+            return Ok(format!("{} was not running", self.name()));
         };
         if let Some(status) = child.try_wait()? {
-            return Ok(format!("{} had ended with {status}", self.name()));
+            return Ok(format!("{} had exited with {status}", self.name()));
         }
         child.kill()?;
         child.wait()?;
         Ok(format!("{} killed", self.name()))
     }
 
-    /// SIGTERM, and waits for an end in order. Returns the proof.
+    /// Sends SIGTERM and waits for a clean exit. Returns the evidence.
     pub(crate) fn terminate(&mut self) -> anyhow::Result<String> {
         self.signal(Signal::TERM)?;
-        let how = self.await_end()?;
-        // etcd cleans up, and then ends by the same signal.
-        let is_orderly = how.contains("exit status: 0") || how.contains("signal: 15");
-        ensure!(is_orderly, "after SIGTERM, {how}:\n{}", self.log_tail());
+        let how = self.wait_for_exit()?;
+        // etcd cleans up, and then re-raises the signal.
+        let is_clean = how.contains("exit status: 0") || how.contains("signal: 15");
+        ensure!(is_clean, "after SIGTERM, {how}:\n{}", self.log_tail());
         Ok(format!("{how} after SIGTERM"))
     }
 
-    /// Waits until the process has ended by itself. Tells how it ended.
-    pub(crate) fn await_end(&mut self) -> anyhow::Result<String> {
+    /// Waits for the process to exit, and returns a description of its exit.
+    pub(crate) fn wait_for_exit(&mut self) -> anyhow::Result<String> {
         let since = Instant::now();
         loop {
             if let Some(how) = self.exited()? {
                 return Ok(how);
             }
             ensure!(
-                since.elapsed() < END_PATIENCE,
-                "{} does not end:\n{}",
+                since.elapsed() < EXIT_TIMEOUT,
+                "{} did not exit:\n{}",
                 self.name(),
                 self.log_tail()
             );
@@ -188,7 +191,7 @@ impl Node {
         }
     }
 
-    /// Whether it has ended by itself, and how.
+    /// Returns a description of the exit, if the process has exited.
     pub(crate) fn exited(&mut self) -> anyhow::Result<Option<String>> {
         let Some(child) = &mut self.child else {
             return Ok(None);
@@ -197,23 +200,23 @@ impl Node {
         if status.is_some() {
             self.child = None;
         }
-        Ok(status.map(|status| format!("{} ended with {status}", name(self.index))))
+        Ok(status.map(|status| format!("{} exited with {status}", name(self.index))))
     }
 
     pub(crate) fn pid(&self) -> anyhow::Result<u32> {
         let child = self.child.as_ref();
-        let child = child.with_context(|| format!("{} does not run", self.name()))?;
+        let child = child.with_context(|| format!("{} is not running", self.name()))?;
         Ok(child.id())
     }
 
-    /// SIGSTOP, and waits until the kernel shows the process as stopped.
+    /// Sends SIGSTOP, and waits until the kernel reports the process as stopped.
     pub(crate) fn stop(&self) -> anyhow::Result<()> {
         self.signal(Signal::STOP)?;
         self.wait_for_state(|state| state == 'T')
     }
 
-    /// SIGCONT, and waits until it runs.
-    pub(crate) fn go_on(&self) -> anyhow::Result<()> {
+    /// Sends SIGCONT, and waits until the process runs.
+    pub(crate) fn resume(&self) -> anyhow::Result<()> {
         self.signal(Signal::CONT)?;
         self.wait_for_state(|state| state != 'T')
     }
@@ -223,21 +226,21 @@ impl Node {
         Ok(kill_process(pid.context("a process id")?, signal)?)
     }
 
-    /// The state of the process, as in `/proc/<pid>/stat`.
+    /// Returns the process state from `/proc/<pid>/stat`.
     pub(crate) fn state(&self) -> anyhow::Result<char> {
         let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.pid()?))?;
-        // pid (name, which may hold anything) state ..
+        // The format is `pid (name) state ..`, where the name may contain any character.
         let after = stat.rsplit_once(") ").map(|(_, after)| after);
         after
             .and_then(|after| after.chars().next())
-            .context("/proc/<pid>/stat has another form")
+            .context("/proc/<pid>/stat has an unexpected format")
     }
 
-    fn wait_for_state(&self, is_right: impl Fn(char) -> bool) -> anyhow::Result<()> {
+    fn wait_for_state(&self, is_expected: impl Fn(char) -> bool) -> anyhow::Result<()> {
         let since = Instant::now();
-        while !is_right(self.state()?) {
+        while !is_expected(self.state()?) {
             ensure!(
-                since.elapsed() < PATIENCE,
+                since.elapsed() < SIGNAL_TIMEOUT,
                 "{} does not react to the signal",
                 self.name()
             );
@@ -247,22 +250,22 @@ impl Node {
     }
 
     pub(crate) fn log_path(&self) -> PathBuf {
-        self.setup.folder.join("server.log")
+        self.setup.dir.join("server.log")
     }
 
-    /// The size of its log.
+    /// Returns the size of the log file.
     pub(crate) fn log_bytes(&self) -> u64 {
         std::fs::metadata(self.log_path()).map_or(0, |log| log.len())
     }
 
-    /// The end of its log.
+    /// Returns the end of the log file.
     pub(crate) fn log_tail(&self) -> String {
         tail(&self.log_path()).unwrap_or_else(|error| format!("(no log: {error})"))
     }
 
-    /// Deletes everything that the member stored.
+    /// Deletes the member's data directory.
     pub(crate) fn wipe(&self) -> anyhow::Result<()> {
-        ensure!(self.child.is_none(), "{} runs", self.name());
+        ensure!(self.child.is_none(), "{} is still running", self.name());
         match std::fs::remove_dir_all(&self.setup.data_dir) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.into()),
             _ => Ok(()),
@@ -273,19 +276,19 @@ impl Node {
 impl Drop for Node {
     fn drop(&mut self) {
         if let Some(mut child) = self.child.take() {
-            // Best effort: a run that failed must not leave a process behind.
+            // Best effort: a failed run must not leak a process.
             child.kill().ok();
             child.wait().ok();
         }
     }
 }
 
-/// The name of a member, here and on its command line.
+/// Returns the name of a member, as used in reports and for `--name`.
 pub(crate) fn name(index: usize) -> String {
     format!("n{}", index + 1)
 }
 
-/// `n1, n3`
+/// Formats a list of members, such as `n1, n3`.
 pub(crate) fn names(nodes: &[usize]) -> String {
     let names: Vec<String> = nodes.iter().map(|&node| name(node)).collect();
     names.join(", ")
@@ -294,7 +297,7 @@ pub(crate) fn names(nodes: &[usize]) -> String {
 fn tail(path: &Path) -> std::io::Result<String> {
     let mut log = File::open(path)?;
     let size = log.metadata()?.len();
-    log.seek(SeekFrom::Start(size.saturating_sub(SHOWN_BYTES)))?;
+    log.seek(SeekFrom::Start(size.saturating_sub(LOG_TAIL_BYTES)))?;
     let mut bytes = Vec::new();
     log.read_to_end(&mut bytes)?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())

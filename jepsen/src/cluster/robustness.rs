@@ -1,4 +1,5 @@
-//! Runs in which etcd's robustness suite sends the traffic and validates the history, under our faults.
+//! Runs in which etcd's robustness suite generates the traffic and validates the history, while our nemesis injects
+//! faults.
 //!
 //! The suite is a Go library. `jepsen/robustness` wraps it in a program, whose header describes the protocol.
 #![allow(
@@ -24,25 +25,25 @@ use prost::Message;
 use rand::SeedableRng;
 use rand::seq::SliceRandom;
 
-use super::conditions::Conditions;
-use super::fault::{Kind, Nemesis};
+use super::config::RunConfig;
+use super::nemesis::{Kind, Nemesis};
 use super::run;
 use crate::sim::SimRng;
 
 const TRAFFICS: [&str; 5] = ["kubernetes", "lease", "put", "create-delete", "delete"];
-/// The cost of the search for a linearization grows quickly with the number of requests that got no response.
+/// The cost of the linearizability search grows quickly with the number of indeterminate requests.
 const FAULTS_PER_RUN: usize = 3;
 const SECONDS_PER_RUN: u64 = 15;
 
-/// Makes runs until `duration` is over and each kind of traffic had one. Returns whether all of them passed.
+/// Runs until `duration` has elapsed and each kind of traffic has run once. Returns whether all runs passed.
 pub(crate) fn suite(
-    base: &Conditions,
+    base: &RunConfig,
     faults: &str,
     duration: Duration,
     checker: &Path,
-    folder: &Path,
+    dir: &Path,
 ) -> anyhow::Result<bool> {
-    let mut kinds = base.site().parse(faults)?;
+    let mut kinds = base.testbed().parse(faults)?;
     kinds.shuffle(&mut SimRng::seed_from_u64(base.seed));
     let mut kinds = kinds.into_iter().cycle();
     let runtime = tokio::runtime::Runtime::new()?;
@@ -53,36 +54,36 @@ pub(crate) fn suite(
             break;
         }
         let kinds: Vec<&Kind> = kinds.by_ref().take(FAULTS_PER_RUN).collect();
-        let conditions = Conditions {
+        let config = RunConfig {
             seed: base.seed.wrapping_add(number as u64),
             workload: traffic.to_owned(),
             faults: kinds.iter().map(|kind| kind.name.to_owned()).collect(),
             seconds: SECONDS_PER_RUN,
             ..base.clone()
         };
-        let folder = folder.join(format!("robustness-{:03}-{traffic}", number + 1));
+        let dir = dir.join(format!("robustness-{:03}-{traffic}", number + 1));
         let result = runtime.block_on(async {
             tokio::select! {
-                result = run_once(&conditions, &kinds, checker, &folder) => Ok(result),
+                result = run_once(&config, &kinds, checker, &dir) => Ok(result),
                 _ = tokio::signal::ctrl_c() => Err(anyhow::anyhow!("interrupted")),
             }
         })?;
         match result {
             Ok(summary) => {
-                println!("ok      {}: {summary}", conditions.title());
-                std::fs::remove_dir_all(&folder)?;
+                println!("ok      {}: {summary}", config.title());
+                std::fs::remove_dir_all(&dir)?;
             }
             Err(error) => {
                 passed = false;
-                println!("FAILED  {}: {error:#}", conditions.title());
-                println!("        logs and data: {}", folder.display());
+                println!("FAILED  {}: {error:#}", config.title());
+                println!("        logs and data: {}", dir.display());
             }
         }
     }
     if !passed {
-        // `jepsen/explore.sh` looks for this line.
+        // `jepsen/explore.sh` parses this line.
         println!(
-            "once more: target/debug/jepsen robustness --binary {} --faults {faults} --seed {}",
+            "to reproduce: target/debug/jepsen robustness --binary {} --faults {faults} --seed {}",
             base.binary.display(),
             base.seed
         );
@@ -90,42 +91,42 @@ pub(crate) fn suite(
     Ok(passed)
 }
 
-/// Returns the checker's summary of a run that passed.
+/// Executes one run, and returns the checker's summary if it passed.
 async fn run_once(
-    conditions: &Conditions,
+    config: &RunConfig,
     kinds: &[&'static Kind],
     checker: &Path,
-    folder: &Path,
+    dir: &Path,
 ) -> anyhow::Result<String> {
-    if folder.exists() {
-        std::fs::remove_dir_all(folder)?;
+    if dir.exists() {
+        std::fs::remove_dir_all(dir)?;
     }
-    std::fs::create_dir_all(folder)?;
-    let (cluster, world) = run::start_cluster(conditions, kinds, Vec::new(), folder).await?;
-    let endpoints = &world.endpoints[..conditions.nodes];
-    let mut checker = Checker::start(checker, &conditions.workload, endpoints, folder)?;
+    std::fs::create_dir_all(dir)?;
+    let (cluster, world) = run::start_cluster(config, kinds, Vec::new(), dir).await?;
+    let endpoints = &world.endpoints[..config.nodes];
+    let mut checker = Checker::start(checker, &config.workload, endpoints, dir)?;
     checker.expect("started")?;
     let mut nemesis = Nemesis {
         cluster,
         world: Arc::clone(&world),
-        rng: SimRng::seed_from_u64(conditions.seed),
+        rng: SimRng::seed_from_u64(config.seed),
         has_external_traffic: true,
     };
-    run::harass(&mut nemesis, kinds, conditions).await?;
+    run::run_nemesis(&mut nemesis, kinds, config).await?;
     checker.send("stop")?;
     checker.expect("stopped")?;
 
-    // Nobody compacts any more, so the members' hashes can be compared.
+    // Compactions have stopped, so the members' hashes can be compared.
     nemesis.has_external_traffic = false;
-    if let Some(damage) = nemesis.recover().await?.damage {
-        bail!(damage);
+    if let Some(failure) = nemesis.recover().await?.failure {
+        bail!(failure);
     }
     let mut logs = Vec::new();
     for node in world.members() {
         let setup = &nemesis.cluster.nodes[node].setup;
-        if !conditions.is_holdfast() {
+        if !config.is_holdfast() {
             logs.push(setup.data_dir.display().to_string());
-        } else if let Some(path) = export_log(&setup.data_dir, &setup.folder)? {
+        } else if let Some(path) = export_log(&setup.data_dir, &setup.dir)? {
             logs.push(path.display().to_string());
         }
     }
@@ -133,21 +134,24 @@ async fn run_once(
     checker.send(&logs.join(","))?;
     let summary = checker.finish()?;
 
-    let mut problems = nemesis.cluster.alarming_lines();
-    problems.append(&mut nemesis.cluster.alarming);
+    let mut problems = nemesis.cluster.unexpected_log_errors();
+    problems.append(&mut nemesis.cluster.unexpected_errors);
     for fault in &world.history.lock().faults {
-        if !fault.happened {
-            problems.push(format!("{} did not happen: {}", fault.kind, fault.proof));
+        if !fault.injected {
+            problems.push(format!(
+                "{} was not injected: {}",
+                fault.kind, fault.evidence
+            ));
         }
-        problems.extend(fault.damage.clone());
+        problems.extend(fault.failure.clone());
     }
     ensure!(problems.is_empty(), problems.join("; "));
     Ok(summary)
 }
 
-/// Writes the requests in a member's Raft log to a file in `folder`, as etcd's `InternalRaftRequest` messages. Returns
+/// Writes the requests in a member's Raft log to a file in `dir`, as etcd's `InternalRaftRequest` messages. Returns
 /// `None` if the log does not go back to the first entry.
-fn export_log(data_dir: &Path, folder: &Path) -> anyhow::Result<Option<PathBuf>> {
+fn export_log(data_dir: &Path, dir: &Path) -> anyhow::Result<Option<PathBuf>> {
     let mut entries: BTreeMap<u64, Option<Bytes>> = BTreeMap::new();
     for item in holdfast_state::wal::dump::read(&RealFs::new(data_dir.join("member/wal")))? {
         if let Content::Entry { id, kind, payload } = item.content {
@@ -178,12 +182,12 @@ fn export_log(data_dir: &Path, folder: &Path) -> anyhow::Result<Option<PathBuf>>
             requests.append(&mut wrapped);
         }
     }
-    let path = folder.join("requests.pb");
+    let path = dir.join("requests.pb");
     std::fs::write(&path, requests)?;
     Ok(Some(path))
 }
 
-/// The process of the Go program. Its methods block, which holds up only the run itself: it is not on a worker thread.
+/// The Go checker process. Its methods block, which only stalls the run itself, since that is not on a worker thread.
 struct Checker {
     process: Child,
     input: ChildStdin,
@@ -195,14 +199,14 @@ impl Checker {
         program: &Path,
         traffic: &str,
         endpoints: &[String],
-        folder: &Path,
+        dir: &Path,
     ) -> anyhow::Result<Checker> {
         let mut process = Command::new(program)
             .args([traffic, &endpoints.join(",")])
-            .arg(folder.join("history.html"))
+            .arg(dir.join("history.html"))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            .stderr(File::create(folder.join("checker.log"))?)
+            .stderr(File::create(dir.join("checker.log"))?)
             .spawn()
             .with_context(|| {
                 let program = program.display();
@@ -223,7 +227,7 @@ impl Checker {
 
     fn expect(&mut self, expected: &str) -> anyhow::Result<()> {
         let line = self.output.next();
-        let line = line.context("the checker ended; see checker.log")??;
+        let line = line.context("the checker exited; see checker.log")??;
         ensure!(line == expected, line);
         Ok(())
     }
@@ -238,7 +242,7 @@ impl Checker {
 
 impl Drop for Checker {
     fn drop(&mut self) {
-        // It may have ended already.
+        // It may have exited already.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

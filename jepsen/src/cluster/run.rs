@@ -1,4 +1,4 @@
-//! One run under one seed: a cluster with clients and faults. In the end, the state of each member is read and checked.
+//! A single run: starts a cluster, runs the workload and the nemesis, reads the final state, and checks the history.
 
 use std::io::{IsTerminal, Write};
 use std::path::Path;
@@ -12,64 +12,64 @@ use rand::{RngExt, SeedableRng};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::check::{self, Verdict};
-use super::conditions::Conditions;
+use super::checker::{self, Verdict};
+use super::config::RunConfig;
 use super::connection::Connection;
-use super::fault::{Kind, Need, Nemesis};
-use super::finish::finish;
+use super::final_state::finish;
 use super::history::{History, Outcome, read_json, write_json};
-use super::members::{Cluster, Shape};
+use super::members::{Cluster, ClusterSpec};
 use super::model::Op;
+use super::nemesis::{Kind, Nemesis, Requirement};
 use super::node::name;
 use super::workload::{self, Workload};
 use super::world::World;
 use super::{traffic, watch};
 use crate::sim::SimRng;
 
-/// How long a fresh cluster may take until it serves.
-const START_PATIENCE: Duration = Duration::from_secs(60);
-/// Time without faults before the first fault, and at least after the last one.
+/// How long a new cluster may take to start serving.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+/// Fault-free time before the first fault, and the minimum after the last one.
 const WARM_UP: Duration = Duration::from_millis(1_500);
 const COOL_DOWN: Duration = Duration::from_millis(1_500);
-/// About how long a fault takes, with its recovery and the pause after it.
-const FAULT: Duration = Duration::from_millis(5_500);
+/// The approximate duration of a fault, including its recovery and the following delay.
+const FAULT_CYCLE: Duration = Duration::from_millis(5_500);
 
-/// Makes a run, keeps everything about it in `folder`, and checks it. `line` begins each line of progress; without it,
-/// none is shown.
-pub fn run(conditions: &Conditions, folder: &Path, line: Option<&str>) -> anyhow::Result<Verdict> {
-    // Remove an earlier run of the same seed: its old logs must not count against this run.
-    if folder.join(CONDITIONS).exists() {
-        std::fs::remove_dir_all(folder)
-            .with_context(|| format!("cannot remove the earlier run in {}", folder.display()))?;
+/// Executes a run, stores its artifacts in `dir`, and checks it. `line` is the prefix of the progress output, which
+/// `None` disables.
+pub fn run(config: &RunConfig, dir: &Path, line: Option<&str>) -> anyhow::Result<Verdict> {
+    // Remove an earlier run with the same seed, so that its logs do not count against this one.
+    if dir.join(CONFIG_FILE).exists() {
+        std::fs::remove_dir_all(dir)
+            .with_context(|| format!("cannot remove the earlier run in {}", dir.display()))?;
     }
-    std::fs::create_dir_all(folder).with_context(|| format!("cannot make {}", folder.display()))?;
-    write_json(&folder.join(CONDITIONS), conditions)?;
+    std::fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
+    write_json(&dir.join(CONFIG_FILE), config)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(3)
         .enable_all()
         .build()?;
     let history = runtime.block_on(async {
         tokio::select! {
-            history = record(conditions, folder, line) => history,
+            history = record(config, dir, line) => history,
             _ = tokio::signal::ctrl_c() => Err(anyhow::anyhow!("interrupted")),
         }
     });
-    // Ends the tasks that hold a connection, without waiting for requests that hang.
+    // Cancel the tasks that hold connections, without waiting for stuck requests.
     runtime.shutdown_timeout(Duration::from_secs(2));
     let history = history?;
-    history.save(folder)?;
-    let verdict = check::check(conditions, &history);
-    write_json(&folder.join(VERDICT), &verdict)?;
-    super::report::write_run(folder, conditions, &history, &verdict)?;
+    history.save(dir)?;
+    let verdict = checker::check(config, &history);
+    write_json(&dir.join(VERDICT_FILE), &verdict)?;
+    super::report::write_run(dir, config, &history, &verdict)?;
     if verdict.is_pass() {
-        remove_data(folder)?;
+        remove_data(dir)?;
     }
     Ok(verdict)
 }
 
-/// Removes the members' data, which is large and not needed after a passed run; their logs stay.
-fn remove_data(folder: &Path) -> anyhow::Result<()> {
-    for entry in std::fs::read_dir(folder)? {
+/// Removes the members' data, which is large and not needed after a passed run. Their logs are kept.
+fn remove_data(dir: &Path) -> anyhow::Result<()> {
+    for entry in std::fs::read_dir(dir)? {
         let member = entry?.path();
         for name in ["data", "disk"] {
             if member.join(name).is_dir() {
@@ -83,47 +83,38 @@ fn remove_data(folder: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Checks the stored history of a run once more, and writes its verdict and page again.
-pub fn check_again(folder: &Path) -> anyhow::Result<(Conditions, Verdict)> {
-    let conditions: Conditions = read_json(&folder.join(CONDITIONS))?;
-    let history = History::load(folder)?;
-    let verdict = check::check(&conditions, &history);
-    write_json(&folder.join(VERDICT), &verdict)?;
-    super::report::write_run(folder, &conditions, &history, &verdict)?;
-    Ok((conditions, verdict))
+/// Checks the stored history of a run again, and rewrites its verdict and report.
+pub fn recheck(dir: &Path) -> anyhow::Result<(RunConfig, Verdict)> {
+    let config: RunConfig = read_json(&dir.join(CONFIG_FILE))?;
+    let history = History::load(dir)?;
+    let verdict = checker::check(&config, &history);
+    write_json(&dir.join(VERDICT_FILE), &verdict)?;
+    super::report::write_run(dir, &config, &history, &verdict)?;
+    Ok((config, verdict))
 }
 
-/// The file of a run's [`Conditions`].
-pub(crate) const CONDITIONS: &str = "run.json";
-/// The file of its [`Verdict`].
-pub(crate) const VERDICT: &str = "verdict.json";
+/// The file that stores a run's [`RunConfig`].
+pub(crate) const CONFIG_FILE: &str = "run.json";
+/// The file that stores a run's [`Verdict`].
+pub(crate) const VERDICT_FILE: &str = "verdict.json";
 
-async fn record(
-    conditions: &Conditions,
-    folder: &Path,
-    line: Option<&str>,
-) -> anyhow::Result<History> {
-    let kinds = conditions.site().parse(&conditions.faults.join(","))?;
-    let kind: workload::Kind = conditions.workload.parse().map_err(anyhow::Error::msg)?;
-    let (cluster, world) = start_cluster(conditions, &kinds, kind.flags(), folder).await?;
+async fn record(config: &RunConfig, dir: &Path, line: Option<&str>) -> anyhow::Result<History> {
+    let kinds = config.testbed().parse(&config.faults.join(","))?;
+    let kind: workload::Kind = config.workload.parse().map_err(anyhow::Error::msg)?;
+    let (cluster, world) = start_cluster(config, &kinds, kind.flags(), dir).await?;
 
-    // Faults have their own random generator, so that their schedule does not depend on the clients.
-    let mut rng = SimRng::seed_from_u64(conditions.seed);
+    // The nemesis has its own random generator, so that its schedule does not depend on the clients.
+    let mut rng = SimRng::seed_from_u64(config.seed);
     let nemesis_rng = SimRng::seed_from_u64(rng.random());
-    let workload = Arc::new(Workload::new(kind, conditions.long_values));
+    let workload = Arc::new(Workload::new(kind, config.long_values));
     prepare(&world, &workload).await?;
     let observers = traffic::start_observers(&world);
     let watchers = match kind {
-        workload::Kind::Watch => watch::start_users(&world, &mut rng),
+        workload::Kind::Watch => watch::start_watch_clients(&world, &mut rng),
         _ => JoinSet::new(),
     };
-    let mut clients = traffic::start_clients(
-        &world,
-        &workload,
-        conditions.clients,
-        conditions.rate,
-        &mut rng,
-    );
+    let mut clients =
+        traffic::start_clients(&world, &workload, config.clients, config.rate, &mut rng);
     if kind == workload::Kind::Watch {
         let rng = SimRng::seed_from_u64(rng.random());
         clients.spawn(watch::compactor(Arc::clone(&world), rng));
@@ -134,14 +125,14 @@ async fn record(
         rng: nemesis_rng,
         has_external_traffic: false,
     };
-    let live = line.map(|line| {
+    let progress = line.map(|line| {
         let world = Arc::clone(&world);
-        tokio::spawn(live_line(world, conditions.seconds, line.to_owned()))
+        tokio::spawn(show_progress(world, config.seconds, line.to_owned()))
     });
-    let outcome = harass(&mut nemesis, &kinds, conditions).await;
+    let outcome = run_nemesis(&mut nemesis, &kinds, config).await;
     world.end();
-    if let Some(live) = live {
-        live.abort();
+    if let Some(progress) = progress {
+        progress.abort();
     }
     outcome?;
     while clients.join_next().await.is_some() {}
@@ -149,41 +140,47 @@ async fn record(
     drop((observers, watchers));
     let mut history = std::mem::take(&mut *world.history.lock());
     history
-        .ending
-        .alarming
-        .append(&mut nemesis.cluster.alarming);
-    let lines = nemesis.cluster.alarming_lines();
-    history.ending.alarming.extend(lines);
+        .final_state
+        .unexpected_errors
+        .append(&mut nemesis.cluster.unexpected_errors);
+    let lines = nemesis.cluster.unexpected_log_errors();
+    history.final_state.unexpected_errors.extend(lines);
     Ok(history)
 }
 
-/// Starts the members with everything that these faults need, and waits until they serve.
+/// Starts the members with everything that these faults require, and waits until they serve.
 pub(super) async fn start_cluster(
-    conditions: &Conditions,
+    config: &RunConfig,
     kinds: &[&'static Kind],
     flags: Vec<String>,
-    folder: &Path,
+    dir: &Path,
 ) -> anyhow::Result<(Cluster, Arc<World>)> {
-    let binary = std::fs::canonicalize(&conditions.binary)
-        .with_context(|| format!("there is no {}", conditions.binary.display()))?;
-    let shape = Shape {
+    let binary = std::fs::canonicalize(&config.binary)
+        .with_context(|| format!("there is no {}", config.binary.display()))?;
+    let spec = ClusterSpec {
         binary,
-        folder: std::fs::canonicalize(folder)?,
+        dir: std::fs::canonicalize(dir)?,
         faults: kinds.to_vec(),
-        members: conditions.nodes,
-        spares: usize::from(kinds.iter().any(|kind| kind.needs.contains(&Need::Spare))),
-        has_network: conditions.has_network,
-        has_disks: kinds.iter().any(|kind| kind.needs.contains(&Need::Disk)),
-        flags: [flags, conditions.flags.clone()].concat(),
-        timeout: Duration::from_millis(conditions.timeout_ms),
+        members: config.nodes,
+        spares: usize::from(
+            kinds
+                .iter()
+                .any(|kind| kind.requires.contains(&Requirement::Spare)),
+        ),
+        has_network: config.has_network,
+        has_disks: kinds
+            .iter()
+            .any(|kind| kind.requires.contains(&Requirement::Disk)),
+        flags: [flags, config.flags.clone()].concat(),
+        timeout: Duration::from_millis(config.timeout_ms),
     };
-    let (mut cluster, world) = Cluster::new(&shape)?;
+    let (mut cluster, world) = Cluster::new(&spec)?;
     cluster.restart(&world.members())?;
-    await_service(&world, &mut cluster).await?;
+    wait_until_serving(&world, &mut cluster).await?;
     Ok((cluster, world))
 }
 
-async fn await_service(world: &World, cluster: &mut Cluster) -> anyhow::Result<()> {
+async fn wait_until_serving(world: &World, cluster: &mut Cluster) -> anyhow::Result<()> {
     let since = Instant::now();
     for node in world.members() {
         loop {
@@ -198,7 +195,7 @@ async fn await_service(world: &World, cluster: &mut Cluster) -> anyhow::Result<(
             }
             let ended = cluster.nodes[node].exited()?;
             ensure!(
-                ended.is_none() && since.elapsed() < START_PATIENCE,
+                ended.is_none() && since.elapsed() < START_TIMEOUT,
                 "{} does not serve ({}):\n{}",
                 name(node),
                 ended.unwrap_or_else(|| format!("after {:?}", since.elapsed())),
@@ -210,61 +207,61 @@ async fn await_service(world: &World, cluster: &mut Cluster) -> anyhow::Result<(
     Ok(())
 }
 
-/// Writes what the workload needs at the start; recorded like everything else.
+/// Runs the workload's setup operations, which are recorded in the history.
 async fn prepare(world: &World, workload: &Workload) -> anyhow::Result<()> {
     let mut connection = Connection::new(world.endpoints[0].clone(), world.timeout);
-    for op in workload.preparations(|| world.unique()) {
+    for op in workload.setup_ops(|| world.unique()) {
         let process = world.new_process();
-        let operation = world.ask(&mut connection, process, 0, op).await;
+        let operation = world.invoke(&mut connection, process, 0, op).await;
         let error = operation.error.unwrap_or_default();
         ensure!(operation.outcome == Outcome::Ok, "cannot prepare: {error}");
     }
     Ok(())
 }
 
-/// One fault after the other, in rounds of all kinds in random order, until the time is over and each had its turns.
-pub(super) async fn harass(
+/// Injects faults one at a time, in shuffled rounds of all kinds, until the time is up and all rounds are complete.
+pub(super) async fn run_nemesis(
     nemesis: &mut Nemesis,
     kinds: &[&'static Kind],
-    conditions: &Conditions,
+    config: &RunConfig,
 ) -> anyhow::Result<()> {
-    let time = Duration::from_secs(conditions.seconds);
+    let time = Duration::from_secs(config.seconds);
     let until = Instant::now() + time;
     tokio::time::sleep(WARM_UP.min(time)).await;
     let mut round: Vec<&Kind> = Vec::new();
     let mut rounds = 0;
-    // A single member needs no time for elections, and while it is down nothing happens.
-    let (least_part, lasts_ms, pause_ms) = match conditions.nodes {
+    // A single member needs no time for elections, and nothing is tested while it is down.
+    let (min_scale, duration_ms, pause_ms) = match config.nodes {
         1 => (0.0, 300..1_000, 50..5_000),
         _ => (0.5, 1_500..4_000, 300..2_000),
     };
-    // If the run is too short for its faults, each fault is shorter, too.
-    let shares = u32::try_from(kinds.len()).unwrap_or(1) * conditions.rounds;
-    let part = time.div_duration_f64(FAULT * shares.max(1));
-    let part = part.clamp(least_part, 1.0);
+    // Shorten the faults if the run is too short for all of them.
+    let shares = u32::try_from(kinds.len()).unwrap_or(1) * config.rounds;
+    let scale = time.div_duration_f64(FAULT_CYCLE * shares.max(1));
+    let scale = scale.clamp(min_scale, 1.0);
     while !kinds.is_empty() {
         if round.is_empty() {
             round = kinds.to_vec();
             round.shuffle(&mut nemesis.rng);
             rounds += 1;
         }
-        let lasts = nemesis.rng.random_range(lasts_ms.clone());
-        let lasts = Duration::from_millis(lasts).mul_f64(part);
+        let duration = nemesis.rng.random_range(duration_ms.clone());
+        let duration = Duration::from_millis(duration).mul_f64(scale);
         let pause = nemesis.rng.random_range(pause_ms.clone());
-        let pause = Duration::from_millis(pause).mul_f64(part);
-        if rounds > conditions.rounds && Instant::now() + lasts + COOL_DOWN > until {
+        let pause = Duration::from_millis(pause).mul_f64(scale);
+        if rounds > config.rounds && Instant::now() + duration + COOL_DOWN > until {
             break;
         }
         let Some(kind) = round.pop() else { break };
-        nemesis.strike(kind, lasts).await?;
+        nemesis.inject_fault(kind, duration).await?;
         tokio::time::sleep(pause).await;
     }
     tokio::time::sleep_until(until.max(Instant::now() + COOL_DOWN)).await;
     Ok(())
 }
 
-/// Shows the progress: in place on a terminal, a line every ten seconds elsewhere.
-async fn live_line(world: Arc<World>, seconds: u64, line: String) {
+/// Prints progress: in place on a terminal, and otherwise one line every ten seconds.
+async fn show_progress(world: Arc<World>, seconds: u64, line: String) {
     let is_terminal = std::io::stderr().is_terminal();
     let interval = Duration::from_millis(if is_terminal { 300 } else { 10_000 });
     let begin = world.elapsed();
@@ -274,18 +271,18 @@ async fn live_line(world: Arc<World>, seconds: u64, line: String) {
         let elapsed = (world.elapsed() - begin).as_secs_f64();
         let ok = counts.ok.load(Ordering::Relaxed);
         let leader = world
-            .rumoured_leader()
+            .last_known_leader()
             .map_or("no leader".to_owned(), |(node, term)| {
                 format!("{} leads term {term}", name(node))
             });
-        let broken = world.broken.lock().clone();
+        let active_fault = world.active_fault.lock().clone();
         let text = format!(
-            "{line}{elapsed:5.1}/{seconds} s  {ok} ok, {} definite, {} unknown  {leader}  {broken}",
-            counts.definite.load(Ordering::Relaxed),
-            counts.indefinite.load(Ordering::Relaxed),
+            "{line}{elapsed:5.1}/{seconds} s  {ok} ok, {} failed, {} indeterminate  {leader}  {active_fault}",
+            counts.failed.load(Ordering::Relaxed),
+            counts.indeterminate.load(Ordering::Relaxed),
         );
         let mut err = std::io::stderr();
-        // A run does not fail because its progress cannot be shown.
+        // A failure to print progress must not fail the run.
         let _ = if is_terminal {
             write!(err, "\r\x1b[2K{text}")
         } else {
@@ -294,7 +291,7 @@ async fn live_line(world: Arc<World>, seconds: u64, line: String) {
     }
 }
 
-/// Clears the line of progress.
+/// Clears the progress line.
 pub(crate) fn clear_line() {
     if std::io::stderr().is_terminal() {
         eprint!("\r\x1b[2K");

@@ -1,11 +1,11 @@
-//! Runs other programs to their end.
+//! Runs external commands to completion.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, ensure};
 
-/// Runs a command line, split at spaces, and returns what it wrote.
+/// Runs a command line, split at whitespace, and returns its standard output.
 pub(crate) fn run(line: &str) -> anyhow::Result<String> {
     run_with_input(line, "")
 }
@@ -25,16 +25,16 @@ pub(crate) fn run_with_input(line: &str, input: &str) -> anyhow::Result<String> 
     stdin.write_all(input.as_bytes())?;
     drop(stdin);
     let output = child.wait_with_output()?;
-    let said = String::from_utf8_lossy(&output.stderr);
+    let stderr = String::from_utf8_lossy(&output.stderr);
     ensure!(
         output.status.success(),
         "`{line}` failed: {}",
-        said.trim_end()
+        stderr.trim_end()
     );
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// Like [`run`], but ignores errors: for removing things that may be gone already.
+/// Like [`run`], but ignores errors. Used to remove things that may not exist.
 pub(crate) fn try_run(line: &str) {
     let _: anyhow::Result<String> = run(line);
 }

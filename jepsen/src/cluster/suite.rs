@@ -1,4 +1,4 @@
-//! Many runs that together cover every workload and every kind of fault within a given time, and their table.
+//! A suite: runs that together cover every workload and fault within a time budget, and their summary table.
 #![allow(
     clippy::print_stdout,
     reason = "a command-line tool prints its results"
@@ -8,20 +8,20 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use super::check::Verdict;
-use super::conditions::Conditions;
-use super::fault::{self, Kind};
+use super::checker::Verdict;
+use super::config::RunConfig;
+use super::nemesis::{self, Kind};
 use super::report::{Entry, write_index};
 use super::run::{self, clear_line};
 use super::workload::KINDS;
 
-/// Seconds that a run takes to start, end and be checked, besides its time with clients.
+/// Seconds that a run needs for startup, shutdown and checking.
 const OVERHEAD_S: u64 = 7;
-/// Tenths of a second that a fault takes at least, with its pause and recovery.
+/// The minimum duration of a fault, including its recovery and delay, in tenths of a second.
 const FAULT_TENTHS: u64 = 45;
-const SHORTEST_S: u64 = 14;
+const MIN_RUN_S: u64 = 14;
 
-/// What one run of a suite is to do.
+/// The plan for one run of a suite.
 #[derive(Clone, Debug)]
 struct Item {
     workload: &'static str,
@@ -29,24 +29,24 @@ struct Item {
     seconds: u64,
 }
 
-/// Plans the runs: in each round every workload gets one run, with a part of the faults.
+/// Plans the runs. In each round, every workload gets one run with a share of the faults.
 fn plan(kinds: &[&'static Kind], minutes: u64) -> Vec<Item> {
     let budget = minutes * 60;
-    // At least one run for each workload. If there is time for more, faults also meet other workloads.
+    // At least one run per workload. Further rounds pair the faults with other workloads.
     let per_run = match kinds.len() {
         few if few < KINDS.len() => few,
         many => many.div_ceil(KINDS.len()),
     };
-    let seconds = (FAULT_TENTHS * per_run as u64 / 10 + 2).max(SHORTEST_S);
+    let seconds = (FAULT_TENTHS * per_run as u64 / 10 + 2).max(MIN_RUN_S);
     let rounds = (budget / ((seconds + OVERHEAD_S) * KINDS.len() as u64)).max(1);
     let seconds = (budget / (rounds * KINDS.len() as u64))
         .saturating_sub(OVERHEAD_S)
         .max(seconds);
     let mut items = Vec::new();
     for round in 0..rounds {
-        for (place, (workload, _)) in KINDS.iter().enumerate() {
-            let turn = place + usize::try_from(round).unwrap_or(0);
-            // With few kinds of faults, every workload gets all of them: a run without faults would show little.
+        for (index, (workload, _)) in KINDS.iter().enumerate() {
+            let turn = index + usize::try_from(round).unwrap_or(0);
+            // With few kinds of faults, every workload gets all of them, since a run without faults tests little.
             let (first, step) = match kinds.len() < KINDS.len() {
                 true => (0, 1),
                 false => (turn % KINDS.len(), KINDS.len()),
@@ -62,18 +62,18 @@ fn plan(kinds: &[&'static Kind], minutes: u64) -> Vec<Item> {
     items
 }
 
-/// Makes all runs in folders below `folder`; returns whether every one passed.
+/// Executes all runs in subdirectories of `dir`. Returns whether all of them passed.
 pub(crate) fn suite(
-    base: &Conditions,
+    base: &RunConfig,
     faults: &str,
     minutes: u64,
-    folder: &Path,
+    dir: &Path,
 ) -> anyhow::Result<bool> {
-    let site = base.site();
-    let kinds = site.parse(faults)?;
-    for kind in fault::KINDS.iter().filter(|_| faults == "all") {
-        if let Some(why) = site.lacks(kind) {
-            println!("left out: {} ({why})", kind.name);
+    let testbed = base.testbed();
+    let kinds = testbed.parse(faults)?;
+    for kind in nemesis::KINDS.iter().filter(|_| faults == "all") {
+        if let Some(reason) = testbed.missing_requirement(kind) {
+            println!("skipped: {} ({reason})", kind.name);
         }
     }
     let items = plan(&kinds, minutes);
@@ -81,100 +81,100 @@ pub(crate) fn suite(
     let mut entries = Vec::new();
     let count = items.len();
     for (number, item) in items.into_iter().enumerate() {
-        let conditions = Conditions {
+        let config = RunConfig {
             seed: base.seed.wrapping_add(number as u64),
             workload: item.workload.to_owned(),
             faults: item.faults.iter().map(|&name| name.to_owned()).collect(),
             seconds: item.seconds,
             ..base.clone()
         };
-        let place = folder.join(format!("{:03}-{}", number + 1, item.workload));
+        let run_dir = dir.join(format!("{:03}-{}", number + 1, item.workload));
         let line = format!("[{}/{count} {}] ", number + 1, item.workload);
-        let verdict = run::run(&conditions, &place, Some(&line));
+        let verdict = run::run(&config, &run_dir, Some(&line));
         clear_line();
         let verdict = verdict.unwrap_or_else(|error| Verdict {
-            lacking: vec![format!("the run failed: {error:#}")],
+            coverage_gaps: vec![format!("the run failed: {error:#}")],
             ..Verdict::default()
         });
-        row(&conditions, &verdict, since.elapsed());
+        row(&config, &verdict, since.elapsed());
         entries.push(Entry {
-            folder: place,
-            conditions,
+            dir: run_dir,
+            config,
             verdict,
         });
         // Written after each run, so that an interrupted suite has an index, too.
-        write_index(&folder.join("index.html"), &entries)?;
+        write_index(&dir.join("index.html"), &entries)?;
     }
     print!("{}", table(&entries));
-    let (faults, kinds) = met(&entries);
+    let (faults, kinds) = fault_coverage(&entries);
     println!("{faults} faults of {kinds} kinds in runs that passed");
-    println!("pages: {}", folder.join("index.html").display());
+    println!("reports: {}", dir.join("index.html").display());
     let mut passed = true;
     for entry in &entries {
         if !entry.verdict.is_pass() {
             passed = false;
-            // `jepsen/explore.sh` looks for these lines.
+            // `jepsen/explore.sh` parses these lines.
             println!(
-                "once more: target/debug/jepsen replay {}",
-                entry.folder.display()
+                "to reproduce: target/debug/jepsen replay {}",
+                entry.dir.display()
             );
         }
     }
     Ok(passed)
 }
 
-/// How many faults, and of how many kinds, happened in runs that passed.
-fn met(entries: &[Entry]) -> (u64, usize) {
+/// Returns the number of faults, and of distinct kinds, that were injected in passed runs.
+fn fault_coverage(entries: &[Entry]) -> (u64, usize) {
     let passed = entries.iter().filter(|entry| entry.verdict.is_pass());
     let mut by_kind: BTreeMap<&str, u64> = BTreeMap::new();
-    for (kind, count) in passed.flat_map(|entry| &entry.verdict.measures.faults) {
+    for (kind, count) in passed.flat_map(|entry| &entry.verdict.stats.faults) {
         *by_kind.entry(kind.as_str()).or_default() += count;
     }
     (by_kind.values().sum(), by_kind.len())
 }
 
-fn row(conditions: &Conditions, verdict: &Verdict, elapsed: Duration) {
+fn row(config: &RunConfig, verdict: &Verdict, elapsed: Duration) {
     let elapsed = elapsed.as_secs();
     println!(
         "{:>3}:{:02} {:<9} {:<9} {}",
         elapsed / 60,
         elapsed % 60,
-        verdict.word(),
-        conditions.workload,
-        conditions.faults.join(" ")
+        verdict.label(),
+        config.workload,
+        config.faults.join(" ")
     );
     problems(verdict, "       ");
 }
 
-/// Prints what is wrong, line by line.
+/// Prints the violations and coverage gaps, one per line.
 pub(crate) fn problems(verdict: &Verdict, indent: &str) {
     for violation in verdict.violations.iter().take(6) {
-        println!("{indent}{}: {}", violation.rule, violation.text);
+        println!("{indent}{}: {}", violation.rule, violation.message);
     }
-    for text in &verdict.lacking {
-        println!("{indent}does not count: {text}");
+    for text in &verdict.coverage_gaps {
+        println!("{indent}invalid: {text}");
     }
 }
 
-/// The summary of many runs.
+/// Formats the summary table of many runs.
 pub(crate) fn table(entries: &[Entry]) -> String {
     let mut lines = vec![format!(
         "\n{:<9} {:<9} {:>9} {:>8} {:>8} {:>6} {:>8} {:>8} {:>7} {:>18} {:>9}",
         "verdict",
         "workload",
-        "answered",
-        "definite",
-        "unknown",
+        "ok",
+        "failed",
+        "indet.",
         "rate",
         "p50 ms",
         "p99 ms",
         "faults",
-        "next write ms",
-        "one hash"
+        "failover ms",
+        "converge"
     )];
     for entry in entries {
-        let measures = &entry.verdict.measures;
-        let mut gaps: Vec<f64> = measures.gaps.iter().filter_map(|gap| gap.ms).collect();
+        let stats = &entry.verdict.stats;
+        let mut gaps: Vec<f64> = stats.gaps.iter().filter_map(|gap| gap.ms).collect();
         gaps.sort_by(f64::total_cmp);
         let gap = match gaps.as_slice() {
             [] => "-".to_owned(),
@@ -182,17 +182,17 @@ pub(crate) fn table(entries: &[Entry]) -> String {
         };
         lines.push(format!(
             "{:<9} {:<9} {:>9} {:>8} {:>8} {:>6.0} {:>8.1} {:>8.0} {:>7} {:>18} {:>8.1}s",
-            entry.verdict.word(),
-            entry.conditions.workload,
-            figure(measures.ok),
-            figure(measures.definite),
-            figure(measures.indefinite),
-            measures.rate,
-            measures.p50_ms,
-            measures.p99_ms,
-            measures.faults.values().sum::<u64>(),
+            entry.verdict.label(),
+            entry.config.workload,
+            format_count(stats.ok),
+            format_count(stats.failed),
+            format_count(stats.indeterminate),
+            stats.rate,
+            stats.p50_ms,
+            stats.p99_ms,
+            stats.faults.values().sum::<u64>(),
             gap,
-            measures.convergences_ms.iter().copied().fold(0.0, f64::max) / 1e3,
+            stats.convergences_ms.iter().copied().fold(0.0, f64::max) / 1e3,
         ));
     }
     let passed = entries
@@ -204,12 +204,12 @@ pub(crate) fn table(entries: &[Entry]) -> String {
     lines.join("\n")
 }
 
-/// `1,234,567`
-pub(crate) fn figure(count: u64) -> String {
+/// Formats a number with thousands separators, such as `1,234,567`.
+pub(crate) fn format_count(count: u64) -> String {
     let digits = count.to_string();
     let mut text = String::new();
-    for (place, digit) in digits.chars().enumerate() {
-        if place > 0 && (digits.len() - place).is_multiple_of(3) {
+    for (index, digit) in digits.chars().enumerate() {
+        if index > 0 && (digits.len() - index).is_multiple_of(3) {
             text.push(',');
         }
         text.push(digit);
@@ -217,15 +217,15 @@ pub(crate) fn figure(count: u64) -> String {
     text
 }
 
-/// Reads the runs below some folders and checks them again.
-pub(crate) fn entries(folders: &[PathBuf]) -> anyhow::Result<Vec<Entry>> {
+/// Loads the runs in these directories and checks them again.
+pub(crate) fn entries(dirs: &[PathBuf]) -> anyhow::Result<Vec<Entry>> {
     let mut entries = Vec::new();
-    for folder in folders {
-        for run in super::history::runs_below(folder)? {
-            let (conditions, verdict) = run::check_again(&run)?;
+    for dir in dirs {
+        for run in super::history::runs_below(dir)? {
+            let (config, verdict) = run::recheck(&run)?;
             entries.push(Entry {
-                folder: run,
-                conditions,
+                dir: run,
+                config,
                 verdict,
             });
         }
@@ -241,7 +241,7 @@ mod tests {
 
     #[test]
     fn a_suite_covers_all_faults_and_workloads_within_its_time() {
-        let kinds: Vec<&Kind> = fault::KINDS
+        let kinds: Vec<&Kind> = nemesis::KINDS
             .iter()
             .filter(|kind| !kind.is_control)
             .collect();
@@ -258,8 +258,8 @@ mod tests {
     }
 
     #[test]
-    fn every_workload_meets_all_faults_if_there_are_only_a_few() {
-        let kinds: Vec<&Kind> = fault::KINDS.iter().take(2).collect();
+    fn every_workload_gets_all_faults_if_there_are_only_a_few() {
+        let kinds: Vec<&Kind> = nemesis::KINDS.iter().take(2).collect();
         let items = plan(&kinds, 3);
         assert!(items.iter().all(|item| item.faults.len() == 2), "{items:?}");
         assert!(plan(&[], 3).iter().all(|item| item.faults.is_empty()));
@@ -267,8 +267,8 @@ mod tests {
 
     #[test]
     fn large_numbers_have_thousands_separators() {
-        assert_eq!(figure(7), "7");
-        assert_eq!(figure(1_234_567), "1,234,567");
-        assert_eq!(figure(123_456), "123,456");
+        assert_eq!(format_count(7), "7");
+        assert_eq!(format_count(1_234_567), "1,234,567");
+        assert_eq!(format_count(123_456), "123,456");
     }
 }

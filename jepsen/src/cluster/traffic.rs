@@ -1,4 +1,4 @@
-//! Who uses the cluster during the faults: clients, and observers that ask members for their status.
+//! The tasks that use the cluster during a run: clients, probes, and observers that poll each member's status.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,13 +17,13 @@ use super::workload::Workload;
 use super::world::World;
 use crate::sim::SimRng;
 
-/// How often members are asked who leads.
+/// How often observers poll a member's status.
 const STATUS_INTERVAL: Duration = Duration::from_millis(200);
 const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
-/// How long a client waits at least after a refusal: a member that is down refuses at once, again and again.
-const REFUSED_PAUSE: Duration = Duration::from_millis(20);
+/// The minimum delay after a failed operation, since requests to a member that is down fail immediately.
+const FAILURE_BACKOFF: Duration = Duration::from_millis(20);
 
-/// A client that stays with one member and asks at a steady pace, one request at a time.
+/// Runs a client that is pinned to one member and sends one request at a time at a fixed rate.
 pub(crate) async fn client(
     world: Arc<World>,
     workload: Arc<Workload>,
@@ -33,26 +33,25 @@ pub(crate) async fn client(
 ) {
     let mut connection = Connection::new(world.endpoints[node].clone(), world.timeout);
     let mut process = world.new_process();
-    // Clients do not start all at once.
+    // Stagger the start of the clients.
     let mut next = Instant::now() + interval.mul_f64(rng.random());
-    while !world.is_over() {
+    while !world.is_stopped() {
         tokio::time::sleep_until(next).await;
-        // Requests that a slow answer prevented are not made up for.
+        // Do not catch up on requests that a slow response delayed.
         next = (next + interval).max(Instant::now());
         let op = workload.next(world.unique(), &mut rng);
-        let operation = world.ask(&mut connection, process, node, op).await;
-        workload.learn(&operation);
+        let operation = world.invoke(&mut connection, process, node, op).await;
+        workload.observe(&operation);
         match operation.outcome {
             Outcome::Ok => {}
-            Outcome::Definite => next = next.max(Instant::now() + REFUSED_PAUSE),
-            Outcome::Indefinite => process = world.new_process(),
+            Outcome::Failed => next = next.max(Instant::now() + FAILURE_BACKOFF),
+            Outcome::Indeterminate => process = world.new_process(),
         }
     }
 }
 
-/// Sends writes again and again, without waiting for answers, until one is acknowledged. This shows how long a cluster
-/// does not serve: clients that wait for a lost request would hide it. Values have at least `value_bytes`. Returns
-/// whether a write was acknowledged.
+/// Sends open-loop writes until one is acknowledged. This measures unavailability, which clients that wait for a lost
+/// request would hide. Values are at least `value_bytes` long. Returns whether a write was acknowledged.
 pub(crate) async fn probe(
     world: Arc<World>,
     nodes: Vec<usize>,
@@ -60,16 +59,16 @@ pub(crate) async fn probe(
     timeout: Duration,
 ) -> bool {
     const INTERVAL: Duration = Duration::from_millis(20);
-    const WAITING: usize = 150;
+    const MAX_IN_FLIGHT: usize = 150;
     let until = Instant::now() + timeout;
-    let mut asked: JoinSet<bool> = JoinSet::new();
-    while Instant::now() < until && !world.is_over() {
+    let mut in_flight: JoinSet<bool> = JoinSet::new();
+    while Instant::now() < until && !world.is_stopped() {
         for &node in &nodes {
-            if asked.len() >= WAITING {
+            if in_flight.len() >= MAX_IN_FLIGHT {
                 break;
             }
             let world = Arc::clone(&world);
-            asked.spawn(async move {
+            in_flight.spawn(async move {
                 let process = world.new_process();
                 let mut connection = Connection::new(world.endpoints[node].clone(), world.timeout);
                 let op = Op::Put {
@@ -78,29 +77,28 @@ pub(crate) async fn probe(
                     previous: false,
                     lease: 0,
                 };
-                let operation = world.ask(&mut connection, process, node, op).await;
+                let operation = world.invoke(&mut connection, process, node, op).await;
                 operation.outcome == Outcome::Ok
             });
         }
         tokio::time::sleep(INTERVAL).await;
-        while let Some(answer) = asked.try_join_next() {
-            if matches!(answer, Ok(true)) {
-                // Requests that are still under way are recorded, too.
-                asked.detach_all();
+        while let Some(response) = in_flight.try_join_next() {
+            if matches!(response, Ok(true)) {
+                // Let the requests in flight finish, so that they are recorded.
+                in_flight.detach_all();
                 return true;
             }
         }
     }
-    asked.detach_all();
+    in_flight.detach_all();
     false
 }
 
-/// Sends linearizable reads for `duration`, without waiting for answers: shows what members answer that cannot know the
-/// newest state.
-pub(crate) async fn question(world: Arc<World>, nodes: Vec<usize>, duration: Duration) {
+/// Sends open-loop linearizable reads for `duration`, to record how members without a quorum respond.
+pub(crate) async fn probe_reads(world: Arc<World>, nodes: Vec<usize>, duration: Duration) {
     const INTERVAL: Duration = Duration::from_millis(150);
     let until = Instant::now() + duration;
-    while Instant::now() < until && !world.is_over() {
+    while Instant::now() < until && !world.is_stopped() {
         for &node in &nodes {
             let world = Arc::clone(&world);
             tokio::spawn(async move {
@@ -110,14 +108,14 @@ pub(crate) async fn question(world: Arc<World>, nodes: Vec<usize>, duration: Dur
                     key: format!("probe/{node}"),
                     serializable: false,
                 };
-                world.ask(&mut connection, process, node, op).await;
+                world.invoke(&mut connection, process, node, op).await;
             });
         }
         tokio::time::sleep(INTERVAL).await;
     }
 }
 
-/// An event as the checker sees it.
+/// Converts a watch event to the model's representation.
 pub(crate) fn change(event: Event) -> Option<Change> {
     let is_put = event.r#type() == EventType::Put;
     let kv = event.kv?;
@@ -129,7 +127,7 @@ pub(crate) fn change(event: Event) -> Option<Change> {
     })
 }
 
-/// Asks one member again and again for its status and its leader.
+/// Polls the status of one member.
 pub(crate) async fn observer(world: Arc<World>, node: usize) {
     let mut connection = Connection::new(world.endpoints[node].clone(), STATUS_TIMEOUT);
     loop {
@@ -142,28 +140,28 @@ pub(crate) async fn observer(world: Arc<World>, node: usize) {
 
 async fn status(world: &World, connection: &mut Connection, node: usize) -> Option<Status> {
     let client = connection.client().await.ok()?;
-    let life = world.life(node);
-    let answer = client.status().await.ok()?;
-    if world.life(node) != life {
+    let incarnation = world.incarnation(node);
+    let response = client.status().await.ok()?;
+    if world.incarnation(node) != incarnation {
         return None;
     }
     Some(Status {
-        life,
+        incarnation,
         time: world.now(),
         node,
-        member: answer.member_id,
-        leader: answer.leader,
-        term: answer.raft_term,
-        revision: answer.revision,
+        member: response.member_id,
+        leader: response.leader,
+        term: response.raft_term,
+        revision: response.revision,
     })
 }
 
-/// Asks all members now, and returns the one that says that it leads in the newest term.
+/// Queries all members, and returns the status of the one that claims leadership in the highest term.
 pub(crate) async fn leader(world: &Arc<World>) -> Option<Status> {
-    let mut asked = JoinSet::new();
+    let mut in_flight = JoinSet::new();
     for node in world.members() {
         let world = Arc::clone(world);
-        asked.spawn(async move {
+        in_flight.spawn(async move {
             let mut connection = Connection::new(world.endpoints[node].clone(), STATUS_TIMEOUT);
             let status = status(&world, &mut connection, node).await?;
             world.observe(status);
@@ -171,8 +169,8 @@ pub(crate) async fn leader(world: &Arc<World>) -> Option<Status> {
         });
     }
     let mut newest: Option<Status> = None;
-    while let Some(answer) = asked.join_next().await {
-        let Ok(Some(status)) = answer else { continue };
+    while let Some(response) = in_flight.join_next().await {
+        let Ok(Some(status)) = response else { continue };
         if status.leads() && newest.is_none_or(|newest| newest.term < status.term) {
             newest = Some(status);
         }
@@ -180,7 +178,7 @@ pub(crate) async fn leader(world: &Arc<World>) -> Option<Status> {
     newest
 }
 
-/// Starts `clients` for each member, which together ask `rate` times a second until [`World::end`].
+/// Starts `clients` clients per member, which together send `rate` requests per second until [`World::end`].
 pub(crate) fn start_clients(
     world: &Arc<World>,
     workload: &Arc<Workload>,
@@ -200,7 +198,7 @@ pub(crate) fn start_clients(
     tasks
 }
 
-/// Starts a recorder and an observer for each member. They go on until the set is dropped.
+/// Starts a recorder and an observer for each member. They run until the set is dropped.
 pub(crate) fn start_observers(world: &Arc<World>) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     for node in world.members() {

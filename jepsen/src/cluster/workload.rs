@@ -1,13 +1,13 @@
-//! What clients ask for. Every value that is written is unique, which ties a revision to the operation that made it.
+//! The workloads. Every written value is unique, which ties each revision to the operation that created it.
 //!
-//! - `register`: a few keys at a time, put, read and changed by compare-and-set; keys are replaced after some hundred
-//!   operations, so that the search for an order stays small;
-//! - `ledger`: a new key for each write, and reads of what was written;
-//! - `counter`: two numbers, counted up by compare-and-set on their modification revision;
-//! - `multi`: transfers between accounts whose sum stays, and groups of keys that are always written together;
-//! - `mixed`: all of these, deletions, and reads that may be old;
-//! - `watch`: writes, deletions and transactions, some of them long, for watchers; old revisions are compacted;
-//! - `lease`: leases that are granted, kept alive, left alone and revoked, on any member, and keys attached to them.
+//! - `register`: put, get and compare-and-set on a few keys, which are rotated after a few hundred operations to bound
+//!   a linearizability search;
+//! - `ledger`: a new key for each write, and reads of written keys;
+//! - `counter`: two counters, incremented by compare-and-set on their mod revision;
+//! - `multi`: bank transfers with a constant total, and groups of keys that are always written together;
+//! - `mixed`: all of these, plus deletes and serializable reads;
+//! - `watch`: puts, deletes and transactions, some of them large, with watchers and compactions;
+//! - `lease`: leases that are granted, renewed, revoked or left to expire, on any member, and keys attached to them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -18,23 +18,23 @@ use rand::RngExt;
 
 use super::history::Operation;
 use super::leases::Leases;
-use super::model::{Body, Condition, Done, Kv, Op, Step};
+use super::model::{Body, Condition, Kv, Op, Step, StepResult};
 use crate::sim::SimRng;
 
-/// Registers in use at a time, and operations on each before it is left for a new one.
+/// The number of registers in use, and the operations on each before it is rotated.
 const REGISTERS: u64 = 4;
 const REGISTER_OPERATIONS: u64 = 120;
-/// Writes that share the prefix of a list.
+/// The number of ledger entries that share a list prefix.
 const PAGE: u64 = 40;
-/// Number of accounts, and the money on each at the start.
+/// The number of accounts, and the initial balance of each.
 pub(crate) const ACCOUNTS: u64 = 6;
 pub(crate) const DEPOSIT: i64 = 100;
-/// Keys that are written together.
+/// The number of keys that are written together.
 const GROUP: u64 = 5;
 const GROUPS: u64 = 3;
-/// Keys that are also deleted.
+/// The number of keys that are also deleted.
 const VOLATILE: u64 = 16;
-/// Keys with long values.
+/// The number of keys with large values.
 const LONG: u64 = 24;
 
 /// A mix of operations.
@@ -49,7 +49,7 @@ pub(crate) enum Kind {
     Lease,
 }
 
-/// All of them, with their names.
+/// All workloads, with their names.
 pub(crate) const KINDS: [(&str, Kind); 7] = [
     ("register", Kind::Register),
     ("ledger", Kind::Ledger),
@@ -73,10 +73,10 @@ impl FromStr for Kind {
 }
 
 impl Kind {
-    /// Flags that the servers need, so that the workload really tests its subject.
+    /// Returns the server flags that the workload needs to be effective.
     pub(crate) fn flags(self) -> Vec<String> {
         match self {
-            // Progress notices that nobody asked for, and responses long enough to come in pieces.
+            // Enable periodic progress notifications, and make large responses fragment.
             Kind::Watch => vec![
                 "--watch-progress-notify-interval=300ms".to_owned(),
                 "--max-request-bytes=131072".to_owned(),
@@ -93,14 +93,14 @@ impl fmt::Display for Kind {
     }
 }
 
-/// Makes operations; shared by all clients of a run.
+/// The operation generator, shared by all clients of a run.
 #[derive(Debug)]
 pub(crate) struct Workload {
     kind: Kind,
-    /// How many of 1,000 operations write a long value.
+    /// Operations per 1,000 that write a large value.
     long_values: u32,
-    /// The last known version of each key that is changed by compare-and-set; may be old, so that some changes fail.
-    told: Mutex<BTreeMap<String, Kv>>,
+    /// The last observed version of each key, for compare-and-set. It may be stale, so some comparisons fail.
+    last_seen: Mutex<BTreeMap<String, Kv>>,
     register_operations: Mutex<u64>,
     written: Mutex<u64>,
     leases: Leases,
@@ -111,19 +111,20 @@ impl Workload {
         Workload {
             kind,
             long_values,
-            told: Mutex::default(),
+            last_seen: Mutex::default(),
             register_operations: Mutex::default(),
             written: Mutex::default(),
             leases: Leases::default(),
         }
     }
 
-    /// Operations that must be done before clients begin.
-    pub(crate) fn preparations(&self, mut unique: impl FnMut() -> u64) -> Vec<Op> {
+    /// Returns the operations that must complete before the clients start.
+    pub(crate) fn setup_ops(&self, mut unique: impl FnMut() -> u64) -> Vec<Op> {
         if !matches!(self.kind, Kind::Multi | Kind::Mixed) {
             return Vec::new();
         }
-        let deposits = (0..ACCOUNTS).map(|n| Step::Put(account(n), money(DEPOSIT, unique())));
+        let deposits =
+            (0..ACCOUNTS).map(|n| Step::Put(account(n), encode_amount(DEPOSIT, unique())));
         vec![Op::Txn {
             when: vec![Condition::Modified(account(0), 0)],
             then: deposits.collect(),
@@ -131,13 +132,13 @@ impl Workload {
         }]
     }
 
-    /// The next operation of any client. `unique` makes its values unique.
+    /// Generates the next operation. `unique` makes its values unique.
     pub(crate) fn next(&self, unique: u64, rng: &mut SimRng) -> Op {
         if self.long_values > 0 && rng.random_range(0..1_000) < self.long_values {
-            // Each order of magnitude is as likely as the others.
+            // The length is roughly log-uniform.
             let magnitude: u32 = rng.random_range(0..14);
-            let least = 16_u32 << magnitude;
-            let length = rng.random_range(least..2 * least);
+            let min = 16_u32 << magnitude;
+            let length = rng.random_range(min..2 * min);
             let key = format!("long/{}", rng.random_range(0..LONG));
             return put(key, format!("{unique}~{length}"), rng.random());
         }
@@ -162,28 +163,28 @@ impl Workload {
         }
     }
 
-    /// Learns from an answer.
-    pub(crate) fn learn(&self, operation: &Operation) {
-        self.leases.learn(operation);
-        let mut told = self.told.lock();
-        let mut learn = |kv: &Kv| {
-            // Answers arrive out of order.
-            if told
+    /// Updates the generator's state from a completed operation.
+    pub(crate) fn observe(&self, operation: &Operation) {
+        self.leases.observe(operation);
+        let mut last_seen = self.last_seen.lock();
+        let mut observe = |kv: &Kv| {
+            // Responses arrive out of order.
+            if last_seen
                 .get(&kv.key)
                 .is_none_or(|known| known.modified < kv.modified)
             {
-                told.insert(kv.key.clone(), kv.clone());
+                last_seen.insert(kv.key.clone(), kv.clone());
             }
         };
         match &operation.body {
-            Some(Body::Read { kvs, .. }) => kvs.iter().for_each(learn),
+            Some(Body::Read { kvs, .. }) => kvs.iter().for_each(observe),
             Some(Body::Txn {
                 succeeded: false,
                 steps,
             }) => {
                 for step in steps {
-                    if let Done::Get(Some(kv)) = step {
-                        learn(kv);
+                    if let StepResult::Get(Some(kv)) = step {
+                        observe(kv);
                     }
                 }
             }
@@ -192,15 +193,15 @@ impl Workload {
     }
 
     fn known(&self, key: &str) -> Option<Kv> {
-        self.told.lock().get(key).cloned()
+        self.last_seen.lock().get(key).cloned()
     }
 
     fn register(&self, unique: u64, rng: &mut SimRng) -> Op {
         let key = {
             let mut count = self.register_operations.lock();
             *count += 1;
-            let era = *count / (REGISTERS * REGISTER_OPERATIONS);
-            format!("register/{era}/{}", rng.random_range(0..REGISTERS))
+            let generation = *count / (REGISTERS * REGISTER_OPERATIONS);
+            format!("register/{generation}/{}", rng.random_range(0..REGISTERS))
         };
         let value = unique.to_string();
         match (rng.random_range(0..100), self.known(&key)) {
@@ -236,7 +237,7 @@ impl Workload {
         let count = known.and_then(|kv| number(&kv.value)).unwrap_or(0);
         Op::Txn {
             when: vec![Condition::Modified(key.clone(), modified)],
-            then: vec![Step::Put(key.clone(), money(count + 1, unique))],
+            then: vec![Step::Put(key.clone(), encode_amount(count + 1, unique))],
             otherwise: vec![Step::Get(key)],
         }
     }
@@ -276,8 +277,11 @@ impl Workload {
                 Condition::Modified(to.clone(), payee.modified),
             ],
             then: vec![
-                Step::Put(from.clone(), money(balance(&payer) - amount, unique)),
-                Step::Put(to.clone(), money(balance(&payee) + amount, unique)),
+                Step::Put(
+                    from.clone(),
+                    encode_amount(balance(&payer) - amount, unique),
+                ),
+                Step::Put(to.clone(), encode_amount(balance(&payee) + amount, unique)),
             ],
             otherwise: vec![Step::Get(from), Step::Get(to)],
         }
@@ -315,7 +319,7 @@ impl Workload {
     }
 }
 
-/// The operations of the workload `watch`.
+/// Generates an operation of the `watch` workload.
 fn watched(unique: u64, rng: &mut SimRng) -> Op {
     let key = watched_key(rng);
     let value = unique.to_string();
@@ -354,10 +358,10 @@ fn watched(unique: u64, rng: &mut SimRng) -> Op {
     }
 }
 
-/// One of the keys that come and go in the workload `watch`: `w/b/7`.
+/// Picks a key of the `watch` workload, such as `w/b/7`.
 pub(crate) fn watched_key(rng: &mut SimRng) -> String {
-    let folder = ["a", "b", "c", "d"][rng.random_range(0..4)];
-    format!("w/{folder}/{}", rng.random_range(0..10))
+    let dir = ["a", "b", "c", "d"][rng.random_range(0..4)];
+    format!("w/{dir}/{}", rng.random_range(0..10))
 }
 
 fn put(key: String, value: String, previous: bool) -> Op {
@@ -395,12 +399,12 @@ fn entry(n: u64) -> String {
     format!("{}{n:07}", page(n))
 }
 
-/// A value with an amount, and a number that makes the value unique.
-fn money(amount: i64, unique: u64) -> String {
+/// Encodes an amount as a unique value.
+fn encode_amount(amount: i64, unique: u64) -> String {
     format!("{amount}#{unique}")
 }
 
-/// The amount in a value that `money` made.
+/// Decodes the amount from a value created by `encode_amount`.
 pub(crate) fn number(value: &str) -> Option<i64> {
     value.split_once('#')?.0.parse().ok()
 }
@@ -424,7 +428,7 @@ mod tests {
                 next
             };
             let mut seen = BTreeSet::new();
-            let prepared = workload.preparations(&mut unique);
+            let prepared = workload.setup_ops(&mut unique);
             let more = (0..2_000).map(|n| workload.next(1_000_000 + n, &mut rng));
             for op in prepared.into_iter().chain(more) {
                 let values: BTreeSet<&str> = op.values().into_iter().collect();

@@ -1,4 +1,4 @@
-//! What everything in a run shares: the clock, the members' addresses and lives, and what has been recorded so far.
+//! The shared state of a run: the clock, the members' endpoints and incarnations, and the history so far.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -11,94 +11,94 @@ use super::connection::Connection;
 use super::history::{History, Operation, Outcome, Status};
 use super::model::Op;
 
-/// Shared by clients, watchers, observers and the nemesis, which causes the faults.
+/// The state shared by clients, watchers, observers and the nemesis.
 #[derive(Debug)]
 pub(crate) struct World {
     start: Instant,
-    /// Where clients reach each member.
+    /// The client URL of each member.
     pub(crate) endpoints: Vec<String>,
-    /// How often each member's process was started.
-    pub(crate) lives: Vec<Arc<AtomicU64>>,
-    /// For each member, whether it is part of the cluster now.
+    /// The number of times that each member has been started.
+    pub(crate) incarnations: Vec<Arc<AtomicU64>>,
+    /// Whether each slot currently holds a member of the cluster.
     pub(crate) members: Vec<AtomicBool>,
     pub(crate) timeout: Duration,
     pub(crate) history: Mutex<History>,
     pub(crate) counts: Counts,
-    /// Wakes whoever waits for the next answer.
-    pub(crate) answered: Notify,
+    /// Notified on each successful response.
+    pub(crate) responded: Notify,
     next_process: AtomicU64,
     next_value: AtomicU64,
-    is_over: AtomicBool,
-    /// What is broken now, for the live line.
-    pub(crate) broken: Mutex<String>,
+    is_stopped: AtomicBool,
+    /// The current fault, for the progress line.
+    pub(crate) active_fault: Mutex<String>,
     latest: Mutex<Vec<Option<Status>>>,
-    /// How far the recorder of each member is: it has everything up to that revision.
+    /// The revision up to which each member's recorder has received all events.
     pub(crate) recorders: Vec<Arc<AtomicI64>>,
-    /// The same for the other watchers that stay until the end.
-    pub(crate) staying: Mutex<Vec<Arc<AtomicI64>>>,
-    /// Held during a compaction, and by tasks that need the old revisions for a moment.
+    /// The same for the other persistent watchers.
+    pub(crate) persistent_watchers: Mutex<Vec<Arc<AtomicI64>>>,
+    /// Held during a compaction, and by tasks that briefly need old revisions.
     pub(crate) compaction: tokio::sync::Mutex<()>,
     newest: AtomicI64,
     compacted: AtomicI64,
 }
 
-/// How operations ended so far.
+/// The number of operations so far, by outcome.
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
     pub(crate) ok: AtomicU64,
-    pub(crate) definite: AtomicU64,
-    pub(crate) indefinite: AtomicU64,
+    pub(crate) failed: AtomicU64,
+    pub(crate) indeterminate: AtomicU64,
 }
 
 impl World {
-    /// The first `members` addresses are in use from the start; the rest are spare.
+    /// Creates the state. The first `members` endpoints are the initial members, and the rest are spares.
     pub(crate) fn new(endpoints: Vec<String>, members: usize, timeout: Duration) -> Arc<World> {
         let count = endpoints.len();
         Arc::new(World {
             start: Instant::now(),
             endpoints,
-            lives: (0..count).map(|_| Arc::default()).collect(),
+            incarnations: (0..count).map(|_| Arc::default()).collect(),
             members: (0..count)
                 .map(|node| AtomicBool::new(node < members))
                 .collect(),
             timeout,
             history: Mutex::default(),
             counts: Counts::default(),
-            answered: Notify::new(),
+            responded: Notify::new(),
             next_process: AtomicU64::new(0),
             next_value: AtomicU64::new(0),
-            is_over: AtomicBool::new(false),
-            broken: Mutex::default(),
+            is_stopped: AtomicBool::new(false),
+            active_fault: Mutex::default(),
             latest: Mutex::new(vec![None; count]),
             recorders: (0..count).map(|_| Arc::default()).collect(),
-            staying: Mutex::default(),
+            persistent_watchers: Mutex::default(),
             compaction: tokio::sync::Mutex::default(),
             newest: AtomicI64::new(1),
             compacted: AtomicI64::new(0),
         })
     }
 
-    /// The newest revision that anybody was told.
+    /// Returns the highest revision that any client has observed.
     pub(crate) fn newest(&self) -> i64 {
         self.newest.load(Ordering::Relaxed)
     }
 
-    /// Somebody was told of a revision.
-    pub(crate) fn heard(&self, revision: i64) {
+    /// Records that a client has observed a revision.
+    pub(crate) fn observe_revision(&self, revision: i64) {
         self.newest.fetch_max(revision, Ordering::Relaxed);
     }
 
-    /// Revisions below this one may be compacted by now; 0 without a compaction.
+    /// Returns the revision below which the history may be compacted, or 0.
     pub(crate) fn compacted(&self) -> i64 {
         self.compacted.load(Ordering::Relaxed)
     }
 
-    /// A compaction up to this revision is about to begin.
+    /// Records that a compaction at this revision is about to start.
     pub(crate) fn compacting(&self, revision: i64) {
         self.compacted.fetch_max(revision, Ordering::Relaxed);
     }
 
-    /// Nanoseconds since the run began.
+    /// Returns the nanoseconds since the start of the run.
     pub(crate) fn now(&self) -> u64 {
         u64::try_from(self.start.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
@@ -107,50 +107,50 @@ impl World {
         self.start.elapsed()
     }
 
-    /// A new number for a client.
+    /// Allocates a logical process ID.
     pub(crate) fn new_process(&self) -> u64 {
         self.next_process.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// A new number for a unique value.
+    /// Allocates a number for a unique value.
     pub(crate) fn unique(&self) -> u64 {
         self.next_value.fetch_add(1, Ordering::Relaxed)
     }
 
-    pub(crate) fn life(&self, node: usize) -> u64 {
-        self.lives[node].load(Ordering::SeqCst)
+    pub(crate) fn incarnation(&self, node: usize) -> u64 {
+        self.incarnations[node].load(Ordering::SeqCst)
     }
 
-    /// Indices of the members that belong to the cluster now.
+    /// Returns the indices of the current members.
     pub(crate) fn members(&self) -> Vec<usize> {
         let is_in = |node: &usize| self.members[*node].load(Ordering::SeqCst);
         (0..self.members.len()).filter(is_in).collect()
     }
 
-    /// Asks clients to stop after their current operation.
+    /// Signals the clients to stop after their current operation.
     pub(crate) fn end(&self) {
-        self.is_over.store(true, Ordering::SeqCst);
+        self.is_stopped.store(true, Ordering::SeqCst);
     }
 
-    pub(crate) fn is_over(&self) -> bool {
-        self.is_over.load(Ordering::SeqCst)
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.is_stopped.load(Ordering::SeqCst)
     }
 
     /// Sends an operation once and records its outcome.
-    pub(crate) async fn ask(
+    pub(crate) async fn invoke(
         &self,
         connection: &mut Connection,
         process: u64,
         node: usize,
         op: Op,
     ) -> Operation {
-        let life = self.life(node);
+        let incarnation = self.incarnation(node);
         let invoke = self.now();
-        let answer = connection.call(&op).await;
+        let response = connection.call(&op).await;
         let mut operation = Operation {
             process,
             node,
-            life: (life, self.life(node)),
+            incarnation: (incarnation, self.incarnation(node)),
             invoke,
             returned: self.now(),
             op,
@@ -160,21 +160,21 @@ impl World {
             body: None,
             error: None,
         };
-        match answer {
-            Ok(answer) => {
-                self.answered.notify_waiters();
-                operation.revision = answer.revision;
-                self.heard(answer.revision);
-                operation.term = answer.term;
-                operation.body = Some(answer.body);
+        match response {
+            Ok(response) => {
+                self.responded.notify_waiters();
+                operation.revision = response.revision;
+                self.observe_revision(response.revision);
+                operation.term = response.term;
+                operation.body = Some(response.body);
                 self.counts.ok.fetch_add(1, Ordering::Relaxed);
             }
             Err(failure) => {
                 operation.outcome = failure.outcome;
                 operation.error = Some(failure.error);
                 let count = match failure.outcome {
-                    Outcome::Definite => &self.counts.definite,
-                    _ => &self.counts.indefinite,
+                    Outcome::Failed => &self.counts.failed,
+                    _ => &self.counts.indeterminate,
                 };
                 count.fetch_add(1, Ordering::Relaxed);
             }
@@ -188,8 +188,8 @@ impl World {
         self.latest.lock()[status.node] = Some(status);
     }
 
-    /// The leader by the latest news, which may be old.
-    pub(crate) fn rumoured_leader(&self) -> Option<(usize, u64)> {
+    /// Returns the leader and its term according to the latest statuses, which may be stale.
+    pub(crate) fn last_known_leader(&self) -> Option<(usize, u64)> {
         let latest = self.latest.lock();
         let leads = latest.iter().flatten().filter(|status| status.leads());
         let newest = leads.max_by_key(|status| (status.term, status.time));

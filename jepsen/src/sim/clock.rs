@@ -23,7 +23,7 @@ impl SimInstant {
         SimInstant(nanos(duration))
     }
 
-    /// Virtual time since a point before every start.
+    /// Returns the virtual time since an epoch that precedes the start of the simulation.
     #[must_use]
     pub fn since_epoch(self) -> Duration {
         Duration::from_nanos(self.0)
@@ -76,7 +76,7 @@ impl openraft_rt::Instant for SimInstant {
     }
 }
 
-/// Ends when the virtual clock reaches its deadline.
+/// A future that completes when the virtual clock reaches its deadline.
 #[derive(Debug)]
 pub struct Sleep {
     shared: Arc<Shared>,
@@ -119,7 +119,7 @@ impl Drop for Sleep {
     }
 }
 
-/// The time of a [`Timeout`] was up first.
+/// The error returned when a [`Timeout`] expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Elapsed;
 

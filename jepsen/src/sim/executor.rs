@@ -1,4 +1,4 @@
-//! The scheduler: tasks, timers, the seed they are picked by, and the trace they leave.
+//! The seeded scheduler: tasks, timers and the trace.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,21 +16,21 @@ use rand_chacha::ChaCha8Rng;
 
 use super::clock::SimInstant;
 
-/// The random numbers of a simulation: portable, so that a seed means the same on every machine.
+/// The simulation's random generator. It is portable, so a seed gives the same run on every machine.
 pub type SimRng = ChaCha8Rng;
 
 pub(super) type TaskFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// The future passed to `block_on`. It is polled from the stack, so its place in `tasks` is empty.
+/// The ID of the future passed to `block_on`. It is polled from the stack, so its slot in `tasks` is empty.
 const MAIN: usize = 0;
-/// Virtual time starts well above zero, so that "now minus a while" is an instant.
+/// Virtual time starts well above zero, so that subtracting a duration from the current time does not saturate.
 const START: Duration = Duration::from_secs(1_000_000);
 /// Upper bound of the virtual time one step takes, in nanoseconds.
-const STEP_NANOS: u64 = 4_000;
-/// A condition that its own group did not bring about is noticed before so much virtual time has passed.
-const NOTICE: Duration = Duration::from_millis(1);
+const MAX_STEP_NANOS: u64 = 4_000;
+/// The maximum virtual time until a condition is detected that its own group did not make true.
+const CONDITION_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// A set of tasks that live and die together: the processes of the simulated world.
+/// A set of tasks that are paused and killed together. It models a process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Group(pub u32);
 
@@ -41,27 +41,27 @@ pub enum Step {
     Ran,
     /// No task was ready; the clock jumped to the next timer.
     Waited,
-    /// No task is ready and no timer is set: nothing can happen any more.
-    Quiet,
+    /// No task is ready and no timer is set, so no progress is possible.
+    Idle,
 }
 
-/// What a run did, in short: two runs of one seed have equal traces.
+/// A digest of a run. Two runs with the same seed have equal traces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Trace {
-    /// All decisions, times and named events, folded in order.
+    /// A hash of all decisions, times and named events, in order.
     pub hash: u64,
     /// Scheduling decisions taken.
     pub steps: u64,
-    /// Virtual time passed since the start.
+    /// Virtual time elapsed since the start.
     pub elapsed: Duration,
 }
 
-/// A panic of a task, kept so that a test can insist that there was none.
+/// A panic of a task, recorded so that a test can assert that there was none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Panicked {
     /// Group of the task.
     pub group: Group,
-    /// The text given to `panic!`.
+    /// The panic message.
     pub message: String,
 }
 
@@ -72,7 +72,7 @@ struct Task {
     waker: Waker,
 }
 
-/// The tasks by their ids, which count up and are never used again.
+/// The tasks by ID. IDs increase and are never reused.
 struct Tasks(Vec<Option<Box<Task>>>);
 
 impl Tasks {
@@ -88,19 +88,19 @@ impl Tasks {
 
 struct State {
     now: SimInstant,
-    /// When the conditions of all groups were last tested.
-    tested: SimInstant,
+    /// When the conditions of all groups were last polled.
+    polled_at: SimInstant,
     rng: SimRng,
-    /// Seeds of the generators handed out, apart from `rng` so that drawing more of them in a
-    /// task does not shift the schedule.
+    /// Seeds the forked generators. It is separate from `rng`, so that forking more of them does not change the
+    /// schedule.
     seeds: SimRng,
     tasks: Tasks,
     /// Ascending ids. Few are ready at a time, so a sorted vector beats a tree.
     ready: Vec<usize>,
-    /// Groups of which nothing runs, and their tasks that are ready.
+    /// The paused groups, and their ready tasks.
     paused: BTreeSet<Group>,
     held: BTreeSet<usize>,
-    /// Groups of which nothing runs ever again.
+    /// The killed groups, which never run again.
     killed: BTreeSet<Group>,
     timers: BTreeMap<(SimInstant, u64), Waker>,
     next_timer: u64,
@@ -112,7 +112,7 @@ struct State {
 
 impl State {
     fn fold(&mut self, value: u64) {
-        // FNV-1a over words, with a rotation so that high bits come back down.
+        // FNV-1a over words, with a rotation that mixes the high bits into the low ones.
         self.hash = (self.hash ^ value)
             .wrapping_mul(0x0000_0100_0000_01b3)
             .rotate_left(23);
@@ -133,7 +133,7 @@ impl State {
         }
     }
 
-    /// Removes a task that is gone from those that are ready.
+    /// Removes a finished task from the ready sets.
     fn forget(&mut self, id: usize) {
         self.held.remove(&id);
         if let Ok(at) = self.ready.binary_search(&id) {
@@ -141,19 +141,19 @@ impl State {
         }
     }
 
-    /// Whether to test the conditions of all groups before the clock jumps. Time, or a test between two steps, may have
-    /// made one hold. Most jumps are tiny, and testing before each of them would take a tenth of a run.
-    fn must_test_all(&mut self) -> bool {
+    /// Returns whether to poll the conditions of all groups before the clock jumps. Time, or test code between two
+    /// steps, may have made one true. Most jumps are tiny, and polling before each would cost a tenth of the run time.
+    fn should_poll_all_conditions(&mut self) -> bool {
         let next = self.timers.first_key_value();
-        let is_due =
-            self.ready.is_empty() && next.is_none_or(|((at, _), _)| *at >= self.tested + NOTICE);
+        let is_due = self.ready.is_empty()
+            && next.is_none_or(|((at, _), _)| *at >= self.polled_at + CONDITION_POLL_INTERVAL);
         if is_due {
-            self.tested = self.now;
+            self.polled_at = self.now;
         }
         is_due
     }
 
-    /// The wakers of all timers that are due, in the order of their deadlines.
+    /// Removes the expired timers and returns their wakers, in deadline order.
     fn due(&mut self) -> Vec<Waker> {
         let mut due = Vec::new();
         while let Some(entry) = self.timers.first_entry() {
@@ -166,16 +166,16 @@ impl State {
     }
 }
 
-/// What tasks, timers and channels share with the scheduler.
+/// The state that tasks, timers and channels share with the scheduler.
 pub(super) struct Shared {
     state: Mutex<State>,
-    /// Tested after every step of their group. They have a lock of their own, since a test may do anything except use
+    /// Polled after every step of their group. They have their own lock, since a predicate may do anything except use
     /// the simulation.
     conditions: Mutex<BTreeMap<(Group, u64), Condition>>,
 }
 
 struct Condition {
-    test: Arc<dyn Fn() -> bool + Send + Sync>,
+    predicate: Arc<dyn Fn() -> bool + Send + Sync>,
     waker: Waker,
 }
 
@@ -197,34 +197,34 @@ impl Wake for TaskWaker {
     }
 }
 
-const OUTSIDE: &str = "the simulated runtime is used inside Simulation::enter only";
+const NO_SIMULATION: &str = "the simulated runtime is used inside Simulation::enter only";
 
 thread_local! {
     static CURRENT: RefCell<Option<Arc<Shared>>> = const { RefCell::new(None) };
 }
 
 impl Shared {
-    /// The simulation that this thread runs at the moment.
+    /// Returns this thread's current simulation.
     #[track_caller]
     pub(super) fn current() -> Arc<Shared> {
-        CURRENT.with_borrow(Clone::clone).expect(OUTSIDE)
+        CURRENT.with_borrow(Clone::clone).expect(NO_SIMULATION)
     }
 
-    /// The time of the simulation that this thread runs at the moment.
+    /// Returns the time of this thread's current simulation.
     #[track_caller]
     pub(super) fn current_time() -> SimInstant {
         let now = CURRENT.with_borrow(|shared| shared.as_deref().map(Shared::now));
-        now.expect(OUTSIDE)
+        now.expect(NO_SIMULATION)
     }
 
     pub(super) fn now(&self) -> SimInstant {
         self.state.lock().now
     }
 
-    /// Wakes `waker` after the first step of the current group after which `test` holds.
+    /// Wakes `waker` after the first step of the current group that makes `predicate` true.
     fn set_condition(
         &self,
-        test: Arc<dyn Fn() -> bool + Send + Sync>,
+        predicate: Arc<dyn Fn() -> bool + Send + Sync>,
         waker: Waker,
     ) -> (Group, u64) {
         let key = {
@@ -232,19 +232,19 @@ impl Shared {
             state.next_timer += 1;
             (state.group, state.next_timer)
         };
-        let condition = Condition { test, waker };
+        let condition = Condition { predicate, waker };
         self.conditions.lock().insert(key, condition);
         key
     }
 
-    /// Adds a task to the group of the task that runs now.
+    /// Spawns a task in the group of the running task.
     pub(super) fn spawn(self: &Arc<Self>, future: TaskFuture) {
         let group = self.state.lock().group;
         self.spawn_in(group, future);
     }
 
     pub(super) fn spawn_in(self: &Arc<Self>, group: Group, future: TaskFuture) {
-        // A killed group runs nothing more, although another member may still believe that the connection is good.
+        // A killed group runs no more tasks, although another member may still consider its connection open.
         if self.state.lock().killed.contains(&group) {
             return;
         }
@@ -282,7 +282,7 @@ impl Shared {
         self.state.lock().timers.remove(&key);
     }
 
-    /// A new random generator, seeded by the simulation.
+    /// Returns a new random generator, seeded by the simulation.
     pub(super) fn fork_rng(&self) -> SimRng {
         let seed = self.state.lock().seeds.next_u64();
         SimRng::seed_from_u64(seed)
@@ -294,20 +294,20 @@ impl Shared {
         state.panics.push(Panicked { group, message });
     }
 
-    /// Takes the next decision: who runs now, and how long it takes.
+    /// Makes the next scheduling decision: which task runs, and how long it takes.
     fn decide(&self) -> Result<Turn, Step> {
         let mut state = self.state.lock();
         let state = &mut *state;
         if state.ready.is_empty() {
             let Some((&(at, _), _)) = state.timers.first_key_value() else {
-                return Err(Step::Quiet);
+                return Err(Step::Idle);
             };
             state.now = state.now.max(at);
             return Ok(Turn::Wait);
         }
         let at = state.rng.random_range(0..state.ready.len());
         let id = state.ready.remove(at);
-        state.now += Duration::from_nanos(state.rng.random_range(0..STEP_NANOS));
+        state.now += Duration::from_nanos(state.rng.random_range(0..MAX_STEP_NANOS));
         state.fold(id as u64);
         state.group = Group::default();
         if id == MAIN {
@@ -315,14 +315,14 @@ impl Shared {
         }
         let task = state.tasks.get(id).expect("a ready task exists");
         state.group = task.group;
-        // Absent when a task steps the simulation that polls it, which is a mistake of the test.
+        // It is only absent if a task steps the simulation that polls it, which is a bug in the test.
         let future = task.future.take().expect("a task is polled by one step");
         Ok(Turn::Task(id, future, task.waker.clone()))
     }
 
     fn step(self: &Arc<Self>, main: Option<&mut dyn FnMut()>) -> Step {
-        if self.state.lock().must_test_all() {
-            for waker in self.met(None) {
+        if self.state.lock().should_poll_all_conditions() {
+            for waker in self.take_satisfied(None) {
                 waker.wake();
             }
         }
@@ -345,7 +345,7 @@ impl Shared {
                     (Poll::Pending, Some(task)) => {
                         task.future = Some(future);
                     }
-                    // Ended, or killed by what it did itself. Destructors run outside the lock.
+                    // The task completed or killed its own group. Destructors run outside the lock.
                     _ => {
                         let task = state.tasks.0[id].take();
                         // It may have woken itself in its last step.
@@ -366,28 +366,30 @@ impl Shared {
             state.fold(nanos);
             (state.due(), group)
         };
-        due.append(&mut self.met(Some(group)));
+        due.append(&mut self.take_satisfied(Some(group)));
         for waker in due {
             waker.wake();
         }
         step
     }
 
-    /// The wakers of the conditions that hold now, of one group or of all.
-    fn met(&self, group: Option<Group>) -> Vec<Waker> {
+    /// Removes the satisfied conditions of one group, or of all, and returns their wakers.
+    fn take_satisfied(&self, group: Option<Group>) -> Vec<Waker> {
         let mut conditions = self.conditions.lock();
         let from = group.unwrap_or_default();
         let to = group.unwrap_or(Group(u32::MAX));
         let all = (from, 0)..=(to, u64::MAX);
-        let met = conditions.extract_if(all, |_, condition| (condition.test)());
-        met.map(|(_, condition)| condition.waker).collect()
+        let take_satisfied = conditions.extract_if(all, |_, condition| (condition.predicate)());
+        take_satisfied
+            .map(|(_, condition)| condition.waker)
+            .collect()
     }
 
-    /// Forgets the tasks that `dies` names; their futures are dropped after the lock is released,
-    /// as destructors wake others.
-    fn remove_tasks(&self, dies: impl Fn(&Task) -> bool) -> usize {
+    /// Removes the tasks that match `should_remove`. Their futures are dropped after the lock is released, because
+    /// destructors wake other tasks.
+    fn remove_tasks(&self, should_remove: impl Fn(&Task) -> bool) -> usize {
         let mut state = self.state.lock();
-        let dead = state.tasks.iter().filter(|(_, task)| dies(task));
+        let dead = state.tasks.iter().filter(|(_, task)| should_remove(task));
         let dead: Vec<usize> = dead.map(|(id, _)| id).collect();
         let mut removed = Vec::with_capacity(dead.len());
         for id in dead {
@@ -399,10 +401,10 @@ impl Shared {
     }
 }
 
-/// Waits for something that wakes nobody, such as work in the queue of an OS thread.
+/// A future that waits for a condition that has no waker, such as work in the queue of an OS thread.
 pub struct Until {
     shared: Arc<Shared>,
-    test: Arc<dyn Fn() -> bool + Send + Sync>,
+    predicate: Arc<dyn Fn() -> bool + Send + Sync>,
     key: Option<(Group, u64)>,
 }
 
@@ -426,12 +428,12 @@ impl Future for Until {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         self.forget();
-        if (self.test)() {
+        if (self.predicate)() {
             return Poll::Ready(());
         }
         let key = self
             .shared
-            .set_condition(Arc::clone(&self.test), cx.waker().clone());
+            .set_condition(Arc::clone(&self.predicate), cx.waker().clone());
         self.key = Some(key);
         Poll::Pending
     }
@@ -450,7 +452,7 @@ enum Turn {
     Task(usize, TaskFuture, Waker),
 }
 
-/// A world of tasks under one seed. Dropping it drops the tasks.
+/// A deterministic runtime with one seed. Dropping it drops its tasks.
 pub struct Simulation {
     shared: Arc<Shared>,
 }
@@ -465,7 +467,7 @@ impl fmt::Debug for Simulation {
     }
 }
 
-/// Makes a simulation the current one of this thread until dropped.
+/// A guard that makes a simulation this thread's current one.
 #[derive(Debug)]
 pub struct Entered {
     before: Option<Arc<Shared>>,
@@ -487,14 +489,14 @@ impl Drop for Entered {
 
 impl Drop for Simulation {
     fn drop(&mut self) {
-        // Tasks hold timers and timers hold the simulation: cut the circle.
+        // Tasks hold timers and timers hold the simulation, so break the reference cycle.
         let _entered = self.enter();
         self.shared.remove_tasks(|_| true);
     }
 }
 
 impl Simulation {
-    /// A world without tasks, whose whole future follows from `seed`.
+    /// Creates an empty simulation whose schedule is determined by `seed`.
     #[must_use]
     pub fn with_seed(seed: u64) -> Simulation {
         let mut seeds = SimRng::seed_from_u64(seed);
@@ -503,7 +505,7 @@ impl Simulation {
             shared: Arc::new(Shared {
                 state: Mutex::new(State {
                     now: SimInstant::after(START),
-                    tested: SimInstant::after(START),
+                    polled_at: SimInstant::after(START),
                     rng: SimRng::seed_from_u64(seed),
                     seeds,
                     tasks: Tasks(vec![None]),
@@ -532,7 +534,7 @@ impl Simulation {
         }
     }
 
-    /// Adds a task to a group. What it spawns belongs to the same group.
+    /// Spawns a task in a group. Tasks that it spawns inherit the group.
     pub fn spawn_in<F>(&self, group: Group, future: F) -> super::JoinHandle<F::Output>
     where
         F: Future + Send + 'static,
@@ -543,25 +545,25 @@ impl Simulation {
         handle
     }
 
-    /// Ends when the test holds at the end of a step of the group that waits, or at the latest a millisecond of
-    /// virtual time later, and always before the simulation is quiet. The test must not use the simulation.
-    pub fn until(test: impl Fn() -> bool + Send + Sync + 'static) -> Until {
+    /// Waits until `predicate` is true. It is polled after each step of the waiting group, at least once per
+    /// millisecond of virtual time, and always before the simulation becomes idle. It must not use the simulation.
+    pub fn until(predicate: impl Fn() -> bool + Send + Sync + 'static) -> Until {
         Until {
             shared: Shared::current(),
-            test: Arc::new(test),
+            predicate: Arc::new(predicate),
             key: None,
         }
     }
 
-    /// Takes one scheduling decision and carries it out.
+    /// Makes and executes one scheduling decision.
     pub fn step(&self) -> Step {
         let _entered = self.enter();
         self.shared.step(None)
     }
 
-    /// Takes decisions until nothing can happen any more or the virtual time is reached.
+    /// Runs until the simulation is idle or reaches `deadline`.
     ///
-    /// Answers [`Step::Quiet`] in the first case. Timers after `deadline` stay set.
+    /// Returns [`Step::Idle`] in the first case. Timers after `deadline` stay set.
     pub fn run_until(&self, deadline: SimInstant) -> Step {
         let _entered = self.enter();
         loop {
@@ -574,7 +576,7 @@ impl Simulation {
                 }
             };
             match next {
-                None => return Step::Quiet,
+                None => return Step::Idle,
                 Some(at) if at >= deadline => return Step::Waited,
                 Some(_) => {
                     self.shared.step(None);
@@ -583,14 +585,14 @@ impl Simulation {
         }
     }
 
-    /// [`Simulation::run_until`], counted from now.
+    /// Like [`Simulation::run_until`], with a deadline relative to now.
     pub fn run_for(&self, duration: Duration) -> Step {
         self.run_until(self.now() + duration)
     }
 
-    /// Runs until `future` ends. It need be neither `Send` nor `'static`.
+    /// Runs until `future` completes. It need not be `Send` or `'static`.
     ///
-    /// Panics when nothing can happen any more and the future still waits.
+    /// Panics if the simulation becomes idle while the future is pending.
     pub fn block_on<F: Future>(&self, future: F) -> F::Output {
         let _entered = self.enter();
         let waker = Waker::from(Arc::new(TaskWaker {
@@ -608,16 +610,16 @@ impl Simulation {
             };
             let step = self.shared.step(Some(&mut poll));
             assert!(
-                step != Step::Quiet || output.is_some(),
+                step != Step::Idle || output.is_some(),
                 "the simulation is stuck: block_on waits and nothing can wake it"
             );
         }
         output.expect("the loop ends with an output")
     }
 
-    /// Drops all tasks of a group between two steps and says how many there were.
+    /// Drops all tasks of a group between two steps, and returns their number.
     ///
-    /// Destructors run, unlike in a process that is killed: cut the group off from its disk first.
+    /// Unlike in a killed process, destructors run, so disconnect the group from its disk first.
     pub fn kill(&self, group: Group) -> usize {
         let _entered = self.enter();
         self.shared.state.lock().killed.insert(group);
@@ -627,7 +629,7 @@ impl Simulation {
         killed
     }
 
-    /// Stops a group until [`Simulation::resume`]. Time goes on meanwhile, as for a stopped process.
+    /// Pauses a group until [`Simulation::resume`]. Time keeps advancing, as for a stopped process.
     pub fn pause(&self, group: Group) {
         let mut state = self.shared.state.lock();
         let state = &mut *state;
@@ -642,7 +644,7 @@ impl Simulation {
         });
     }
 
-    /// Ends a pause.
+    /// Resumes a paused group.
     pub fn resume(&self, group: Group) {
         let mut state = self.shared.state.lock();
         if !state.paused.remove(&group) {
@@ -654,7 +656,7 @@ impl Simulation {
         }
     }
 
-    /// Lets time pass in which nothing runs.
+    /// Advances the clock without running any task.
     pub fn advance(&self, duration: Duration) {
         let due = {
             let mut state = self.shared.state.lock();
@@ -675,19 +677,19 @@ impl Simulation {
         state.fold(value);
     }
 
-    /// The virtual time.
+    /// Returns the virtual time.
     #[must_use]
     pub fn now(&self) -> SimInstant {
         self.shared.now()
     }
 
-    /// A new random generator, seeded by the simulation.
+    /// Returns a new random generator, seeded by the simulation.
     #[must_use]
     pub fn rng(&self) -> SimRng {
         self.shared.fork_rng()
     }
 
-    /// What happened so far.
+    /// Returns the trace so far.
     #[must_use]
     pub fn trace(&self) -> Trace {
         let state = self.shared.state.lock();
@@ -698,12 +700,12 @@ impl Simulation {
         }
     }
 
-    /// The panics of tasks since the last call.
+    /// Returns the task panics since the last call.
     pub fn take_panics(&self) -> Vec<Panicked> {
         std::mem::take(&mut self.shared.state.lock().panics)
     }
 
-    /// Tasks that have not ended.
+    /// Returns the number of unfinished tasks.
     #[must_use]
     pub fn tasks(&self) -> usize {
         self.shared.state.lock().tasks.iter().count()

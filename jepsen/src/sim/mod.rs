@@ -1,27 +1,26 @@
 //! A deterministic single-threaded runtime: virtual clock, seeded scheduler, reproducible trace.
 //!
-//! What is random in a real process (which thread runs next, how long a step takes, when a timer
-//! fires between two steps) is drawn from one seed here. A run is therefore a function of its seed:
+//! All nondeterminism of a real process (which thread runs next, how long a step takes, when a timer fires) is drawn
+//! from one seed. A run is therefore a function of its seed:
 //!
-//! - the next task is picked at random among those that are ready;
-//! - each step costs a random few microseconds of virtual time, so that timers also fire between
-//!   the steps of a busy system; when nothing is ready, the clock jumps to the next timer;
-//! - the ready tasks are kept in the order of their ids, so the order in which a channel wakes its
-//!   waiters does not show in the trace;
-//! - every decision, and every event named with [`Simulation::note`], is folded into a hash
-//!   ([`Simulation::trace`]): two runs of one seed must end with the same hash, and a test says so.
+//! - the next task is picked at random from the ready ones;
+//! - each step costs a few random microseconds of virtual time, so that timers also fire in a busy system; when no task
+//!   is ready, the clock jumps to the next timer;
+//! - ready tasks are sorted by ID, so the order in which a channel wakes its waiters does not affect the trace;
+//! - every decision, and every event passed to [`Simulation::note`], is hashed into the [`Simulation::trace`]; a test
+//!   checks that two runs with one seed have the same hash.
 //!
-//! What the runtime cannot hide: real clocks, real threads, and iteration over a `HashMap` with
-//! random keys. Code under simulation avoids all three.
+//! The runtime cannot control real clocks, real threads, or the iteration order of a randomly keyed `HashMap`.
+//! Simulated code avoids all three.
 //!
 //! The runtime is found through a thread-local that [`Simulation::enter`] sets, because openraft's
-//! [`AsyncRuntime`](openraft_rt::AsyncRuntime) has no `self`. All types are `Send`, as openraft is
-//! built with threads in mind, but nothing here ever crosses one.
+//! [`AsyncRuntime`](openraft_rt::AsyncRuntime) has no `self`. All types are `Send` because openraft requires it, but no
+//! value ever moves between threads.
 //!
-//! Tasks belong to a [`Group`], inherited by what they spawn. [`Simulation::kill`] drops a whole
-//! group between two steps: this is the crash of a process. [`Simulation::pause`] stops one for a while.
+//! Each task belongs to a [`Group`], which the tasks that it spawns inherit. [`Simulation::kill`] drops a group between
+//! two steps, which models a process crash. [`Simulation::pause`] suspends one.
 //!
-//! [`network`] carries what members of a cluster say to each other.
+//! [`network`] carries the messages between the members of a cluster.
 
 mod clock;
 mod executor;

@@ -1,4 +1,4 @@
-//! A bounded channel with many senders and one receiver; if it is full, senders wait in turn.
+//! A bounded multi-producer, single-consumer channel. When it is full, senders wait in FIFO order.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -21,7 +21,7 @@ struct Queue<T> {
     senders: usize,
     is_receiver_gone: bool,
     receiver: Option<Waker>,
-    /// Senders that found the queue full, first come first woken.
+    /// Senders waiting for capacity, in FIFO order.
     waiting: VecDeque<Waker>,
 }
 
@@ -41,15 +41,15 @@ fn wake(waker: Option<Waker>) {
     }
 }
 
-/// A half that sends.
+/// The sending half.
 #[derive(Debug)]
 pub struct SimSender<T>(Arc<Mutex<Queue<T>>>);
 
-/// A half that sends, and does not keep the channel open.
+/// A sender that does not keep the channel open.
 #[derive(Debug)]
 pub struct SimWeakSender<T>(Arc<Mutex<Queue<T>>>);
 
-/// The half that receives.
+/// The receiving half.
 #[derive(Debug)]
 pub struct SimReceiver<T>(Arc<Mutex<Queue<T>>>);
 
@@ -99,7 +99,7 @@ impl<T> Drop for SimReceiver<T> {
 }
 
 impl<T> SimSender<T> {
-    /// Puts the value into the queue, or keeps it in `value` and has the sender woken later.
+    /// Enqueues the value, or leaves it in `value` and registers the sender's waker.
     fn poll_send(&self, value: &mut Option<T>, cx: &Context<'_>) -> Poll<Result<(), SendError<T>>> {
         let mut queue = self.0.lock();
         let Some(held) = value.take() else {
@@ -115,7 +115,7 @@ impl<T> SimSender<T> {
         }
         queue.values.push_back(held);
         let receiver = queue.receiver.take();
-        // The sender that was woken for a free place may have given up: wake the next one.
+        // The sender that was woken for a free slot may have been canceled, so wake the next one.
         let next = if queue.values.len() < queue.capacity {
             queue.waiting.pop_front()
         } else {

@@ -1,4 +1,4 @@
-//! An async mutex: futures-util's, which needs no runtime and whose guard is `Send`.
+//! An async mutex that wraps the one from futures-util, which needs no runtime and has a `Send` guard.
 
 use futures_util::lock;
 use openraft_rt::OptionalSend;

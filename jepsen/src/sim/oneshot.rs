@@ -16,16 +16,16 @@ pub struct SimOneshot;
 #[derive(Debug)]
 struct Slot<T> {
     value: Option<T>,
-    /// One half is gone.
+    /// Whether either half has been dropped.
     is_closed: bool,
     waker: Option<Waker>,
 }
 
-/// The half that sends.
+/// The sending half.
 #[derive(Debug)]
 pub struct OneshotSend<T>(Arc<Mutex<Slot<T>>>);
 
-/// The half that waits.
+/// The receiving half.
 #[derive(Debug)]
 pub struct OneshotReceiver<T>(Arc<Mutex<Slot<T>>>);
 

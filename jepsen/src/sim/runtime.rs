@@ -17,10 +17,10 @@ use super::executor::{Shared, SimRng, Simulation, TaskFuture};
 use super::oneshot::{self, OneshotReceiver};
 use super::{SimMpsc, SimMutex, SimOneshot, SimWatch};
 
-/// Why a task gave no value.
+/// Why a task returned no value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum JoinError {
-    /// It panicked with this text.
+    /// It panicked with this message.
     Panic(String),
     /// Its group was killed.
     Killed,
@@ -37,7 +37,7 @@ impl fmt::Display for JoinError {
 
 impl std::error::Error for JoinError {}
 
-/// Waits for the end of a task. Dropping it lets the task run on.
+/// A handle to await a task. Dropping it detaches the task.
 #[derive(Debug)]
 pub struct JoinHandle<T>(OneshotReceiver<Result<T, String>>);
 
@@ -53,13 +53,13 @@ impl<T> Future for JoinHandle<T> {
     }
 }
 
-fn text_of(panic: &(dyn Any + Send)) -> String {
-    if let Some(text) = panic.downcast_ref::<&str>() {
-        (*text).to_owned()
-    } else if let Some(text) = panic.downcast_ref::<String>() {
-        text.clone()
+fn panic_message(panic: &(dyn Any + Send)) -> String {
+    if let Some(message) = panic.downcast_ref::<&str>() {
+        (*message).to_owned()
+    } else if let Some(message) = panic.downcast_ref::<String>() {
+        message.clone()
     } else {
-        "a panic without text".to_owned()
+        "a panic without a message".to_owned()
     }
 }
 
@@ -73,13 +73,13 @@ where
     let task = async move {
         let ended = AssertUnwindSafe(future).catch_unwind().await;
         let ended = ended.map_err(|panic| {
-            let message = text_of(&*panic);
+            let message = panic_message(&*panic);
             if let Some(shared) = shared.upgrade() {
                 shared.record_panic(message.clone());
             }
             message
         });
-        // Nobody waits for a detached task.
+        // A detached task has no receiver.
         send.put(ended).ok();
     };
     (JoinHandle(receive), Box::pin(task))
@@ -150,7 +150,7 @@ impl AsyncRuntime for Simulation {
         Simulation::block_on(self, future)
     }
 
-    /// Runs `f` as a task: the schedule of a thread would not follow from the seed.
+    /// Runs `f` as a task, because the scheduling of a thread would not be deterministic.
     fn spawn_blocking<F, T>(f: F) -> impl Future<Output = Result<T, io::Error>> + Send
     where
         F: FnOnce() -> T + Send + 'static,

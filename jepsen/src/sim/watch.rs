@@ -1,4 +1,4 @@
-//! A channel that keeps the newest value only, for many receivers.
+//! A multi-consumer channel that only retains the latest value.
 
 use std::future::poll_fn;
 use std::ops::Deref;
@@ -14,7 +14,7 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 pub struct SimWatch;
 
 #[derive(Debug)]
-struct Ends {
+struct State {
     version: u64,
     senders: usize,
     receivers: usize,
@@ -24,24 +24,23 @@ struct Ends {
 #[derive(Debug)]
 struct Channel<T> {
     value: RwLock<T>,
-    ends: Mutex<Ends>,
+    state: Mutex<State>,
 }
 
 impl<T> Channel<T> {
-    /// Counts a change and wakes the receivers in the order in which they began to wait.
+    /// Increments the version and wakes the receivers in FIFO order.
     fn changed(&self) {
         let waiting = {
-            let mut ends = self.ends.lock();
-            ends.version += 1;
-            std::mem::take(&mut ends.waiting)
+            let mut state = self.state.lock();
+            state.version += 1;
+            std::mem::take(&mut state.waiting)
         };
         for waker in waiting {
             waker.wake();
         }
     }
 
-    /// Two borrows may be held at once on one thread, so reading never waits for a writer that
-    /// waits itself.
+    /// Uses a recursive read lock, because one thread may hold two borrows while a writer waits.
     fn borrow(&self) -> WatchRef<'_, T> {
         WatchRef(self.value.read_recursive())
     }
@@ -59,11 +58,11 @@ impl<T> Deref for WatchRef<'_, T> {
     }
 }
 
-/// A half that sends.
+/// The sending half.
 #[derive(Debug)]
 pub struct SimWatchSender<T>(Arc<Channel<T>>);
 
-/// A half that sees the newest value, and remembers which one it saw last.
+/// The receiving half. It tracks the last version that it has seen.
 #[derive(Debug)]
 pub struct SimWatchReceiver<T> {
     channel: Arc<Channel<T>>,
@@ -72,7 +71,7 @@ pub struct SimWatchReceiver<T> {
 
 impl<T> Clone for SimWatchSender<T> {
     fn clone(&self) -> Self {
-        self.0.ends.lock().senders += 1;
+        self.0.state.lock().senders += 1;
         SimWatchSender(Arc::clone(&self.0))
     }
 }
@@ -80,12 +79,12 @@ impl<T> Clone for SimWatchSender<T> {
 impl<T> Drop for SimWatchSender<T> {
     fn drop(&mut self) {
         let waiting = {
-            let mut ends = self.0.ends.lock();
-            ends.senders -= 1;
-            if ends.senders > 0 {
+            let mut state = self.0.state.lock();
+            state.senders -= 1;
+            if state.senders > 0 {
                 return;
             }
-            std::mem::take(&mut ends.waiting)
+            std::mem::take(&mut state.waiting)
         };
         for waker in waiting {
             waker.wake();
@@ -95,7 +94,7 @@ impl<T> Drop for SimWatchSender<T> {
 
 impl<T> Clone for SimWatchReceiver<T> {
     fn clone(&self) -> Self {
-        self.channel.ends.lock().receivers += 1;
+        self.channel.state.lock().receivers += 1;
         SimWatchReceiver {
             channel: Arc::clone(&self.channel),
             seen: self.seen,
@@ -105,7 +104,7 @@ impl<T> Clone for SimWatchReceiver<T> {
 
 impl<T> Drop for SimWatchReceiver<T> {
     fn drop(&mut self) {
-        self.channel.ends.lock().receivers -= 1;
+        self.channel.state.lock().receivers -= 1;
     }
 }
 
@@ -119,7 +118,7 @@ impl openraft_rt::Watch for SimWatch {
     ) -> (SimWatchSender<T>, SimWatchReceiver<T>) {
         let channel = Arc::new(Channel {
             value: RwLock::new(value),
-            ends: Mutex::new(Ends {
+            state: Mutex::new(State {
                 version: 0,
                 senders: 1,
                 receivers: 1,
@@ -136,7 +135,7 @@ impl openraft_rt::Watch for SimWatch {
 
 impl<T: OptionalSend + OptionalSync> WatchSender<SimWatch, T> for SimWatchSender<T> {
     fn send(&self, value: T) -> Result<(), SendError<T>> {
-        if self.0.ends.lock().receivers == 0 {
+        if self.0.state.lock().receivers == 0 {
             return Err(SendError(value));
         }
         let before = std::mem::replace(&mut *self.0.value.write(), value);
@@ -158,11 +157,11 @@ impl<T: OptionalSend + OptionalSync> WatchSender<SimWatch, T> for SimWatchSender
     }
 
     fn subscribe(&self) -> SimWatchReceiver<T> {
-        let mut ends = self.0.ends.lock();
-        ends.receivers += 1;
+        let mut state = self.0.state.lock();
+        state.receivers += 1;
         SimWatchReceiver {
             channel: Arc::clone(&self.0),
-            seen: ends.version,
+            seen: state.version,
         }
     }
 }
@@ -172,17 +171,17 @@ impl<T: OptionalSend + OptionalSync> WatchReceiver<SimWatch, T> for SimWatchRece
         let channel = &self.channel;
         let seen = &mut self.seen;
         poll_fn(|cx| {
-            let mut ends = channel.ends.lock();
-            if ends.version != *seen {
-                *seen = ends.version;
+            let mut state = channel.state.lock();
+            if state.version != *seen {
+                *seen = state.version;
                 return Poll::Ready(Ok(()));
             }
-            if ends.senders == 0 {
+            if state.senders == 0 {
                 return Poll::Ready(Err(RecvError(())));
             }
-            // A receiver polled again by a select must not be kept twice.
-            if !ends.waiting.iter().any(|held| held.will_wake(cx.waker())) {
-                ends.waiting.push(cx.waker().clone());
+            // A receiver that is polled again by a select must not be registered twice.
+            if !state.waiting.iter().any(|held| held.will_wake(cx.waker())) {
+                state.waiting.push(cx.waker().clone());
             }
             Poll::Pending
         })
@@ -194,7 +193,7 @@ impl<T: OptionalSend + OptionalSync> WatchReceiver<SimWatch, T> for SimWatchRece
     }
 
     fn borrow_and_update(&mut self) -> WatchRef<'_, T> {
-        self.seen = self.channel.ends.lock().version;
+        self.seen = self.channel.state.lock().version;
         self.channel.borrow()
     }
 }

@@ -1,4 +1,4 @@
-//! The load of simulated nodes: clients that fight over few keys, compaction, flushes at any time.
+//! The workload of simulated nodes: clients that contend on a few keys, compactions, and flushes at arbitrary times.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -15,31 +15,31 @@ use holdfast_proto::etcd::etcdserverpb::{
     ResponseHeader, TxnRequest,
 };
 use holdfast_state::engine::memory::MemoryEngine;
-use holdfast_state::{Answer, Reader, Record, Refusal};
+use holdfast_state::{CommandResponse, Reader, Record, RequestError};
 use holdfast_store::raft::node::{Call, Node};
 use holdfast_store::types::CallError;
 use openraft_rt::AsyncRuntime;
 use parking_lot::Mutex;
 use rand::RngExt;
 
-use crate::ledger::{Change, Ledger, Operation, OperationId, Outcome, Version, Violation};
+use crate::checker::{Change, Checker, Operation, OperationId, Outcome, Version, Violation};
 use crate::sim::{SimRng, Simulation};
 
-/// Keys that they share.
+/// The number of keys.
 const KEYS: u32 = 12;
-/// How long a compaction may take. Longer than any life: an answer in time is part of what is checked.
+/// The compaction timeout. Longer than any incarnation, because the run also checks that requests complete.
 const TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// What the clients of all lives know together.
+/// The state shared by the clients of all incarnations.
 #[derive(Debug, Default)]
 pub(crate) struct Shared {
-    pub(crate) ledger: Mutex<Ledger>,
+    pub(crate) checker: Mutex<Checker>,
     pub(crate) violation: Mutex<Option<Violation>>,
     pub(crate) compacted: Mutex<i64>,
     pub(crate) is_over: Mutex<bool>,
     next_value: Mutex<u64>,
-    /// The last known modification revision of each key; may be old.
-    told: Mutex<BTreeMap<Bytes, i64>>,
+    /// The last observed mod revision of each key, which may be stale.
+    mod_revisions: Mutex<BTreeMap<Bytes, i64>>,
 }
 
 impl Shared {
@@ -53,7 +53,7 @@ impl Shared {
             *next += 1;
             *next
         };
-        // Mostly within a sector, sometimes over several, so that a torn write has something to tear.
+        // Mostly within one sector, but sometimes across several, so that writes can be torn.
         let padding = match rng.random_range(0..20) {
             0 => rng.random_range(0..6_000),
             1..5 => rng.random_range(0..600),
@@ -70,7 +70,7 @@ impl Shared {
                 value: self.value(rng),
             },
             40..60 => {
-                let expected = self.told.lock().get(&key).copied().unwrap_or(0);
+                let expected = self.mod_revisions.lock().get(&key).copied().unwrap_or(0);
                 Operation::Update {
                     key,
                     value: self.value(rng),
@@ -88,7 +88,7 @@ impl Shared {
                 } else {
                     vec![key]
                 };
-                Operation::Several {
+                Operation::Batch {
                     puts: puts.into_iter().collect(),
                     deletes,
                 }
@@ -97,13 +97,13 @@ impl Shared {
         }
     }
 
-    /// Whether clients must stop.
+    /// Returns whether clients must stop.
     pub(crate) fn is_over(&self) -> bool {
         *self.is_over.lock()
     }
 
     fn remember(&self, operation: &Operation, outcome: &Outcome) {
-        let (key, told) = match (operation, outcome) {
+        let (key, mod_revisions) = match (operation, outcome) {
             (Operation::Get { key }, Outcome::Read { found, .. }) => {
                 (key, found.as_ref().map_or(0, |found| found.mod_revision))
             }
@@ -117,12 +117,12 @@ impl Shared {
             ) => (key, *revision),
             _ => return,
         };
-        self.told.lock().insert(key.clone(), told);
+        self.mod_revisions.lock().insert(key.clone(), mod_revisions);
     }
 
-    fn end(&self, id: OperationId, operation: &Operation, outcome: Outcome) {
+    fn complete(&self, id: OperationId, operation: &Operation, outcome: Outcome) {
         self.remember(operation, &outcome);
-        if let Err(violation) = self.ledger.lock().end(id, outcome) {
+        if let Err(violation) = self.checker.lock().complete(id, outcome) {
             self.fail(violation);
         }
     }
@@ -132,61 +132,66 @@ fn key(rng: &mut SimRng) -> Bytes {
     format!("key/{:02}", rng.random_range(0..KEYS)).into()
 }
 
-/// One client: one call at a time, for as long as the node lives. It never tries again.
+/// A client that sends one request at a time while its node runs. It never retries.
 pub(crate) struct Client {
     pub(crate) node: Node,
     pub(crate) shared: Arc<Shared>,
-    /// The newest revision that this member showed to anybody, in any of its lives.
-    pub(crate) shown: Arc<AtomicI64>,
-    /// How long a call may take.
+    /// The highest revision that this member has served, in any incarnation.
+    pub(crate) max_served: Arc<AtomicI64>,
+    /// The request timeout.
     pub(crate) timeout: Duration,
-    /// The longest pause between two calls: a power of two in microseconds, chosen at random from these.
+    /// The range of exponents for the maximum delay between requests, which is a power of two in microseconds.
     pub(crate) pause: RangeInclusive<u32>,
-    /// Whether it waits for every answer. Other clients give up some calls, as if their connection had broken.
-    pub(crate) is_patient: bool,
+    /// Whether it waits for every response. Other clients cancel some requests, as if their connection had broken.
+    pub(crate) never_cancels: bool,
 }
 
 impl Client {
     pub(crate) async fn run(self) {
         let mut rng = Simulation::thread_rng();
-        // Some clients are busy, some are slow: both a full and an empty proposer queue are met.
+        // Mix fast and slow clients, to cover both a full and an empty proposer queue.
         let pause = 1_u64 << rng.random_range(self.pause.clone());
         while !self.shared.is_over() {
             Simulation::sleep(Duration::from_micros(rng.random_range(0..pause))).await;
             let operation = self.shared.operation(&mut rng);
             let is_local = matches!(operation, Operation::Get { .. }) && rng.random_ratio(1, 4);
             let call = self.call(operation, is_local);
-            let answered = if self.is_patient || rng.random_ratio(19, 20) {
+            let result = if self.never_cancels || rng.random_ratio(19, 20) {
                 call.await
             } else {
-                let patience = Duration::from_micros(1 << rng.random_range(6..18));
-                Simulation::timeout(patience, call).await.unwrap_or(None)
+                let cancel_after = Duration::from_micros(1 << rng.random_range(6..18));
+                Simulation::timeout(cancel_after, call)
+                    .await
+                    .unwrap_or(None)
             };
-            if answered.is_none() {
-                // A node that stops fails every call: wait for its end.
+            if result.is_none() {
+                // A stopping node fails every request, so back off.
                 Simulation::sleep(Duration::from_millis(5)).await;
             }
         }
     }
 
-    /// Makes one call and tells the ledger its answer. Returns whether it was done; `None` if that is not known.
+    /// Executes one operation and records it in the checker. Returns whether it succeeded, or `None` if indeterminate.
     pub(crate) async fn call(&self, operation: Operation, is_local: bool) -> Option<bool> {
         let shared = &self.shared;
         if is_local {
-            // A serializable read may be old, but never older than what this member showed before.
-            let shown = self.shown.load(Ordering::Relaxed);
-            let id = shared.ledger.lock().begin_from(operation.clone(), shown);
+            // A serializable read may be stale, but never older than what this member served before.
+            let max_served = self.max_served.load(Ordering::Relaxed);
+            let id = shared
+                .checker
+                .lock()
+                .invoke_with_floor(operation.clone(), max_served);
             if let Operation::Get { key } = &operation
-                && let Ok(outcome) = look(&self.node, key)
+                && let Ok(outcome) = read_local(&self.node, key)
             {
-                self.answered(id, &operation, outcome);
+                self.on_response(id, &operation, outcome);
             }
             return Some(true);
         }
-        let id = shared.ledger.lock().begin(operation.clone());
+        let id = shared.checker.lock().invoke(operation.clone());
         match run(&self.node, &operation, self.timeout).await {
             Ok(outcome) => {
-                self.answered(id, &operation, outcome);
+                self.on_response(id, &operation, outcome);
                 Some(true)
             }
             Err(
@@ -197,10 +202,10 @@ impl Client {
                 | CallError::NoSpace
                 | CallError::NoLeader,
             ) => {
-                shared.end(id, &operation, Outcome::Refused);
+                shared.complete(id, &operation, Outcome::Rejected);
                 Some(false)
             }
-            // May or may not happen.
+            // Indeterminate.
             Err(
                 CallError::LeaderChanged
                 | CallError::Stopped
@@ -210,11 +215,11 @@ impl Client {
         }
     }
 
-    fn answered(&self, id: OperationId, operation: &Operation, outcome: Outcome) {
+    fn on_response(&self, id: OperationId, operation: &Operation, outcome: Outcome) {
         if let Outcome::Written { revision, .. } | Outcome::Read { revision, .. } = outcome {
-            self.shown.fetch_max(revision, Ordering::Relaxed);
+            self.max_served.fetch_max(revision, Ordering::Relaxed);
         }
-        self.shared.end(id, operation, outcome);
+        self.shared.complete(id, operation, outcome);
     }
 }
 
@@ -237,7 +242,7 @@ async fn run(node: &Node, operation: &Operation, timeout: Duration) -> Result<Ou
             success: vec![request(Request::RequestPut(put(key, value)))],
             failure: Vec::new(),
         }),
-        Operation::Several { puts, deletes } => {
+        Operation::Batch { puts, deletes } => {
             let puts = puts
                 .iter()
                 .map(|(key, value)| Request::RequestPut(put(key, value)));
@@ -251,28 +256,28 @@ async fn run(node: &Node, operation: &Operation, timeout: Duration) -> Result<Ou
         }
         Operation::Get { key } => return read(node, key, timeout).await,
     };
-    let answer = node.propose(&Call::new(timeout), op).await?;
+    let response = node.propose(&Call::new(timeout), op).await?;
     let revision = |header: Option<ResponseHeader>| header.map_or(0, |header| header.revision);
-    Ok(match answer {
-        Answer::Put(put) => Outcome::Written {
+    Ok(match response {
+        CommandResponse::Put(put) => Outcome::Written {
             revision: revision(put.header),
             is_changed: true,
         },
-        Answer::DeleteRange(deleted) => Outcome::Written {
+        CommandResponse::DeleteRange(deleted) => Outcome::Written {
             revision: revision(deleted.header),
             is_changed: deleted.deleted > 0,
         },
-        Answer::Txn(txn) => Outcome::Written {
+        CommandResponse::Txn(txn) => Outcome::Written {
             revision: revision(txn.header),
             is_changed: txn.succeeded,
         },
-        Answer::Compact(_)
-        | Answer::Alarm(_)
-        | Answer::Members(_)
-        | Answer::LeaseGrant(_)
-        | Answer::LeaseRevoke(_)
-        | Answer::LeaseCheckpoints
-        | Answer::Auth(_) => Outcome::Refused,
+        CommandResponse::Compact(_)
+        | CommandResponse::Alarm(_)
+        | CommandResponse::Members(_)
+        | CommandResponse::LeaseGrant(_)
+        | CommandResponse::LeaseRevoke(_)
+        | CommandResponse::LeaseCheckpoints
+        | CommandResponse::Auth(_) => Outcome::Rejected,
     })
 }
 
@@ -299,10 +304,10 @@ fn request(request: Request) -> RequestOp {
 
 async fn read(node: &Node, key: &Bytes, timeout: Duration) -> Result<Outcome, CallError> {
     node.read_barrier(&Call::new(timeout)).await?;
-    look(node, key)
+    read_local(node, key)
 }
 
-fn look(node: &Node, key: &Bytes) -> Result<Outcome, CallError> {
+fn read_local(node: &Node, key: &Bytes) -> Result<Outcome, CallError> {
     let view = node.reader().view();
     let request = RangeRequest {
         key: key.clone(),
@@ -325,16 +330,16 @@ pub(crate) fn version_of(record: &Record) -> Version {
     }
 }
 
-/// Compacts now and then, at most up to what the ledger has seen.
-pub(crate) async fn compactor(node: Node, shared: Arc<Shared>, often: Duration) {
+/// Compacts at random intervals, never beyond the revision that the checker has observed.
+pub(crate) async fn compactor(node: Node, shared: Arc<Shared>, max_interval: Duration) {
     let mut rng = Simulation::thread_rng();
-    let often = u64::try_from(often.as_millis()).unwrap_or(u64::MAX);
+    let max_interval = u64::try_from(max_interval.as_millis()).unwrap_or(u64::MAX);
     while !shared.is_over() {
-        Simulation::sleep(Duration::from_millis(rng.random_range(1..=often))).await;
+        Simulation::sleep(Duration::from_millis(rng.random_range(1..=max_interval))).await;
         if let Err(violation) = observe(node.reader(), &shared) {
             return shared.fail(violation);
         }
-        let (low, high) = (*shared.compacted.lock(), shared.ledger.lock().revision());
+        let (low, high) = (*shared.compacted.lock(), shared.checker.lock().revision());
         if low >= high {
             continue;
         }
@@ -348,41 +353,41 @@ pub(crate) async fn compactor(node: Node, shared: Arc<Shared>, often: Duration) 
                 let mut compacted = shared.compacted.lock();
                 *compacted = revision.max(*compacted);
             }
-            // An unanswered compaction of an earlier life may have gone further.
-            Err(CallError::Refused(Refusal::Compacted { compacted, .. })) => {
+            // An indeterminate compaction in an earlier incarnation may have gone further.
+            Err(CallError::Refused(RequestError::Compacted { compacted, .. })) => {
                 *shared.compacted.lock() = compacted;
             }
-            Err(CallError::Refused(refusal)) => {
-                let text = format!(
-                    "a compaction at the visible revision {revision} was refused: {refusal}"
+            Err(CallError::Refused(error)) => {
+                let message = format!(
+                    "a compaction at the visible revision {revision} was rejected: {error}"
                 );
-                return shared.fail(Violation(text));
+                return shared.fail(Violation(message));
             }
             Err(_) => Simulation::sleep(Duration::from_millis(5)).await,
         }
     }
 }
 
-/// The engine writes its memory to disk when it likes, not only when it is told to.
+/// Flushes the engine at random times, as RocksDB does in the background.
 pub(crate) async fn flusher(node: Node) {
     let mut rng = Simulation::thread_rng();
-    // In some lives it does so all the time, in some never: then only what the node flushes itself survives a crash.
+    // Some incarnations flush constantly and some never, so that only the node's own flushes survive a crash.
     let longest = 1_u64 << rng.random_range(8..24);
     let applied = || node.status().applied_index;
     loop {
         let flushed = applied();
         Simulation::sleep(Duration::from_micros(rng.random_range(100..=longest))).await;
-        // Flushes of nothing would be a quarter of all steps.
+        // Empty flushes would otherwise account for a quarter of all steps.
         if applied() == flushed {
             Simulation::sleep(Duration::from_micros(rng.random_range(0..4_000))).await;
         }
-        // The node must notice a failure itself, on its next write.
+        // The node must detect a failure itself, on its next write.
         node.engine().flush().ok();
     }
 }
 
-/// The engine rewrites its files when it likes, some of them at a time, and drops what it may.
-pub(crate) async fn rewriter(engine: Arc<MemoryEngine>) {
+/// Compacts a random subset of the engine's data at random times, as RocksDB does in the background.
+pub(crate) async fn engine_compactor(engine: Arc<MemoryEngine>) {
     let mut rng = Simulation::thread_rng();
     loop {
         Simulation::sleep(Duration::from_micros(rng.random_range(100..50_000))).await;
@@ -391,13 +396,13 @@ pub(crate) async fn rewriter(engine: Arc<MemoryEngine>) {
     }
 }
 
-/// Shows the ledger what became visible since it looked last.
+/// Passes the newly visible revisions to the checker.
 pub(crate) fn observe(reader: &Reader, shared: &Shared) -> Result<(), Violation> {
-    let after = shared.ledger.lock().revision();
+    let after = shared.checker.lock().revision();
     observe_after(reader, shared, after)
 }
 
-/// Shows the ledger all changes after a revision.
+/// Passes all changes after a revision to the checker.
 pub(crate) fn observe_after(reader: &Reader, shared: &Shared, after: i64) -> Result<(), Violation> {
     let view = reader.view();
     let mut after = after;
@@ -405,8 +410,8 @@ pub(crate) fn observe_after(reader: &Reader, shared: &Shared, after: i64) -> Res
         let history = reader
             .history(&view, after, view.revision, usize::MAX, &mut |_| true)
             .map_err(|error| Violation(format!("the history cannot be read: {error}")))?
-            .map_err(|refusal| Violation(format!("the history after {after}: {refusal}")))?;
-        let mut ledger = shared.ledger.lock();
+            .map_err(|error| Violation(format!("the history after {after}: {error}")))?;
+        let mut checker = shared.checker.lock();
         for set in &history.sets {
             let mut changes: Vec<Change> = set
                 .changes
@@ -417,7 +422,7 @@ pub(crate) fn observe_after(reader: &Reader, shared: &Shared, after: i64) -> Res
                 })
                 .collect();
             changes.sort_by(|a, b| a.key.cmp(&b.key));
-            ledger.observe(set.revision, changes)?;
+            checker.observe(set.revision, changes)?;
         }
         if history.up_to <= after {
             return Err(Violation(format!(
@@ -429,16 +434,16 @@ pub(crate) fn observe_after(reader: &Reader, shared: &Shared, after: i64) -> Res
     Ok(())
 }
 
-/// Compares the whole newest state, and some older states, with the history.
+/// Compares the entire latest state, and samples of older states, with the history.
 pub(crate) fn compare(reader: &Reader, shared: &Shared, rng: &mut SimRng) -> Result<(), Violation> {
     let view = reader.view();
-    let mut ledger = shared.ledger.lock();
-    ledger.check()?;
+    let mut checker = shared.checker.lock();
+    checker.check()?;
     let range = |request: &RangeRequest| {
         reader
             .range(&view, request)
             .map_err(|error| Violation(format!("{request:?} cannot be read: {error}")))?
-            .map_err(|refusal| Violation(format!("{request:?} was refused: {refusal}")))
+            .map_err(|error| Violation(format!("{request:?} was rejected: {error}")))
     };
     let all = range(&RangeRequest {
         key: Bytes::from_static(b"\0"),
@@ -450,10 +455,10 @@ pub(crate) fn compare(reader: &Reader, shared: &Shared, rng: &mut SimRng) -> Res
         .iter()
         .map(|record| (Bytes::copy_from_slice(record.key()), version_of(record)))
         .collect();
-    let expected = ledger.live();
+    let expected = checker.live();
     if found != expected {
-        let text = format!("the state is {found:?}, but the history says {expected:?}");
-        return Err(Violation(text));
+        let message = format!("the state is {found:?}, but the history has {expected:?}");
+        return Err(Violation(message));
     }
     for _ in 0..4 {
         let oldest = view.compact_revision.max(1);
@@ -465,12 +470,12 @@ pub(crate) fn compare(reader: &Reader, shared: &Shared, rng: &mut SimRng) -> Res
             ..RangeRequest::default()
         })?;
         let found = found.records.first().map(version_of);
-        let expected = ledger.at(&key, revision);
+        let expected = checker.at(&key, revision);
         if found.as_ref() != expected {
-            let text = format!(
-                "{key:?} at revision {revision} is {found:?}, but the history says {expected:?}"
+            let message = format!(
+                "{key:?} at revision {revision} is {found:?}, but the history has {expected:?}"
             );
-            return Err(Violation(text));
+            return Err(Violation(message));
         }
     }
     Ok(())

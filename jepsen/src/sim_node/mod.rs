@@ -1,7 +1,7 @@
-//! A node in a simulated world, with its clients: shared by the simulations of one node and of many.
+//! A simulated node and its clients, shared by the single-node and multi-node simulations.
 
 pub(crate) mod clients;
-pub(crate) mod machinery;
+pub(crate) mod environment;
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::fs::WalFs;
-use holdfast_state::wal::{Log, LogError, LogOptions, Recovered};
-use holdfast_state::{Machine, Reader, StateEngine, StoreError};
+use holdfast_state::wal::{Recovered, Wal, WalError, WalOptions};
+use holdfast_state::{Reader, StateEngine, StateMachine, StoreError};
 use holdfast_store::metrics::Metrics;
 use holdfast_store::raft::node::Node;
 use holdfast_store::raft::{Beginning, NodeOptions, StartError};
@@ -22,23 +22,23 @@ use holdfast_store::{raft, watch};
 use parking_lot::Mutex;
 use rand::RngExt;
 
-use self::machinery::{Tasks, VirtualClock};
+use self::environment::{SimExec, VirtualClock};
 use crate::sim::{SimRng, Simulation};
 
 pub(crate) const CLUSTER: u64 = 0xc1;
 
-/// How long a member waits for its leader before it stands for election.
-pub(crate) const ELECTION: Duration = Duration::from_millis(700);
+/// How long a follower waits for its leader before it campaigns.
+pub(crate) const ELECTION_TIMEOUT: Duration = Duration::from_millis(700);
 
 thread_local! {
-    /// Nobody reads them here. New ones for each start would take a twelfth of a run.
+    /// The simulation never reads the metrics. Creating them for each start would cost a twelfth of the run time.
     static METRICS: Arc<Metrics> = Arc::new(Metrics::new());
 }
 
 /// Why a start failed.
 #[derive(Debug)]
 pub(crate) enum BootError {
-    Log(LogError),
+    Wal(WalError),
     Store(StoreError),
     Start(StartError),
 }
@@ -46,7 +46,7 @@ pub(crate) enum BootError {
 impl fmt::Display for BootError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            BootError::Log(error) => write!(f, "the log: {error}"),
+            BootError::Wal(error) => write!(f, "the log: {error}"),
             BootError::Store(error) => write!(f, "the state: {error}"),
             BootError::Start(error) => write!(f, "{error}"),
         }
@@ -54,8 +54,8 @@ impl fmt::Display for BootError {
 }
 
 impl BootError {
-    /// Whether a disk that fails may be the reason: state and log that disagree are never excused.
-    pub(crate) fn may_be_the_disk(&self) -> bool {
+    /// Returns whether a disk fault can explain the error. A mismatch between state and log is always a bug.
+    pub(crate) fn may_be_disk_fault(&self) -> bool {
         !matches!(
             self,
             BootError::Store(_)
@@ -68,18 +68,18 @@ impl BootError {
     }
 }
 
-/// What a start hands to the test.
+/// The information that a start passes to the test.
 #[derive(Default)]
 pub(crate) struct Boot {
     pub(crate) recovered: Option<Recovered>,
-    /// The newest entry that the state on disk had applied.
+    /// The applied index of the state on disk.
     pub(crate) flushed: u64,
-    /// To look into the node before it serves.
-    pub(crate) inside: Option<(Log, Reader)>,
+    /// Handles for inspecting the node before it serves.
+    pub(crate) internals: Option<(Wal, Reader)>,
     pub(crate) result: Option<Result<Node, BootError>>,
 }
 
-/// Settings that vary between lives and belong neither to the log nor to the store.
+/// Settings that vary between incarnations and belong to neither the log nor the store.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Settings {
     pub(crate) boot: u64,
@@ -87,37 +87,37 @@ pub(crate) struct Settings {
     pub(crate) keep_log_bytes: u64,
 }
 
-/// What a node is made of.
+/// The components of a node.
 pub(crate) struct Parts {
     pub(crate) member: u64,
     pub(crate) beginning: Beginning,
     pub(crate) disk: Arc<dyn WalFs>,
     pub(crate) engine: Arc<MemoryEngine>,
-    pub(crate) log_options: LogOptions,
+    pub(crate) log_options: WalOptions,
     pub(crate) store_options: holdfast_state::Options,
-    /// The newest level that its version knows.
-    pub(crate) newest_level: u32,
+    /// The highest feature level that its version supports.
+    pub(crate) max_feature_level: u32,
     pub(crate) settings: Settings,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) inbound: Arc<Inbound>,
     pub(crate) greeter: Arc<Greeter>,
     pub(crate) on_quarantine: Box<dyn Fn(&str) + Send + Sync>,
     pub(crate) clock: VirtualClock,
-    pub(crate) exec: Tasks,
+    pub(crate) exec: SimExec,
 }
 
-/// Sizes small enough that segments fill, tails are read from disk, values leave memory, and flush and purge happen
-/// within a life.
-pub(crate) fn sizes(
+/// Draws sizes so small that one incarnation fills segments, reads the log from disk, evicts values from memory,
+/// flushes and purges.
+pub(crate) fn random_options(
     rng: &mut SimRng,
     member: u64,
     boot: u64,
-) -> (LogOptions, holdfast_state::Options, Settings) {
+) -> (WalOptions, holdfast_state::Options, Settings) {
     let size = |rng: &mut SimRng, from: u32, to: u32| 1_u64 << rng.random_range(from..to);
-    let log_options = LogOptions {
+    let log_options = WalOptions {
         segment_bytes: size(rng, 13, 17),
         tail_bytes: 1 << rng.random_range(8..20),
-        ..LogOptions::new(CLUSTER, member)
+        ..WalOptions::new(CLUSTER, member)
     };
     let store_options = holdfast_state::Options {
         value_budget_bytes: 1 << rng.random_range(4..20),
@@ -130,18 +130,18 @@ pub(crate) fn sizes(
     (log_options, store_options, settings)
 }
 
-/// Starts a node as the binary does, with everything around it simulated.
+/// Starts a node as the binary does, in a simulated environment.
 pub(crate) async fn start(parts: Parts, boot: &Mutex<Boot>) -> Result<Node, BootError> {
     let engine: Arc<dyn StateEngine> = parts.engine;
     let (log, log_worker, recovered) =
-        Log::open(parts.disk, parts.log_options).map_err(BootError::Log)?;
-    let machine = Machine::open_with(engine, parts.store_options, parts.newest_level)
+        Wal::open(parts.disk, parts.log_options).map_err(BootError::Wal)?;
+    let machine = StateMachine::open_with(engine, parts.store_options, parts.max_feature_level)
         .map_err(BootError::Store)?;
     {
         let mut boot = boot.lock();
         boot.flushed = machine.applied().map_or(0, |id| id.index);
         boot.recovered = Some(recovered);
-        boot.inside = Some((log.clone(), machine.reader()));
+        boot.internals = Some((log.clone(), machine.reader()));
     }
     let clock = Arc::new(parts.clock);
     let exec = Arc::new(parts.exec);
@@ -169,11 +169,11 @@ pub(crate) async fn start(parts: Parts, boot: &Mutex<Boot>) -> Result<Node, Boot
         greeter: parts.greeter,
         on_quarantine: parts.on_quarantine,
         on_members: Box::new(|_| {}),
-        election_timeout: ELECTION,
+        election_timeout: ELECTION_TIMEOUT,
         heartbeat: Duration::from_millis(100),
         flush_log_bytes: parts.settings.flush_log_bytes,
         keep_log_bytes: parts.settings.keep_log_bytes,
-        // Small steps, so that some lives end during a sweep.
+        // Use small batches, so that some crashes hit the GC of compacted revisions.
         sweep: holdfast_store::storage::gc::Options {
             batch_limit: 7,
             ..holdfast_store::storage::gc::Options::default()

@@ -1,4 +1,4 @@
-//! Certificates for tests: an authority, and what it signs.
+//! A certificate authority (CA) for tests.
 
 use std::path::{Path, PathBuf};
 
@@ -15,45 +15,45 @@ pub const RSA_TEST_KEY: &str = include_str!("../keys/rsa_test_key.pem");
 /// The public key of [`RSA_TEST_KEY`].
 pub const RSA_TEST_PUBLIC: &str = include_str!("../keys/rsa_test_public.pem");
 
-/// An authority. All files are in one folder.
-pub struct Authority {
-    folder: PathBuf,
+/// A CA that writes all its files to one directory.
+pub struct CertificateAuthority {
+    dir: PathBuf,
     issuer: CertifiedIssuer<'static, KeyPair>,
 }
 
-impl Authority {
-    /// Makes an authority, and writes its certificate to `<name>.crt`.
-    pub fn new(folder: &Path, name: &str) -> Self {
+impl CertificateAuthority {
+    /// Creates a CA and writes its certificate to `<name>.crt`.
+    pub fn new(dir: &Path, name: &str) -> Self {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let key = KeyPair::generate().unwrap();
-        let authority = Self {
-            folder: folder.to_owned(),
+        let ca = Self {
+            dir: dir.to_owned(),
             issuer: CertifiedIssuer::self_signed(params, key).unwrap(),
         };
-        authority.write(&format!("{name}.crt"), authority.issuer.pem().as_bytes());
-        authority
+        ca.write(&format!("{name}.crt"), ca.issuer.pem().as_bytes());
+        ca
     }
 
-    /// The path of a file, for flags.
+    /// Returns the path of a file in the CA's directory, for use in flags.
     pub fn file(&self, name: &str) -> String {
-        self.folder.join(name).display().to_string()
+        self.dir.join(name).display().to_string()
     }
 
-    /// Makes `<name>.crt` and `<name>.key`, in place of those that are there. They are for servers at these hosts and for
-    /// clients, and their common name is `name`.
+    /// Writes `<name>.crt` and `<name>.key`, replacing existing files. The certificate has the common name `name`, and
+    /// is valid for server authentication at `hosts` and for client authentication.
     pub fn issue(&self, name: &str, hosts: &[&str]) {
         self.issue_with(name, hosts, |_| ());
     }
 
-    /// The same with changes.
+    /// Like [`Self::issue`], but lets `customize` modify the certificate parameters.
     pub fn issue_with(
         &self,
         name: &str,
         hosts: &[&str],
-        change: impl FnOnce(&mut CertificateParams),
+        customize: impl FnOnce(&mut CertificateParams),
     ) {
         let hosts: Vec<_> = hosts.iter().map(|&host| host.to_owned()).collect();
         let mut params = CertificateParams::new(hosts).unwrap();
@@ -63,14 +63,14 @@ impl Authority {
             ExtendedKeyUsagePurpose::ServerAuth,
             ExtendedKeyUsagePurpose::ClientAuth,
         ];
-        change(&mut params);
+        customize(&mut params);
         let key = KeyPair::generate().unwrap();
         let certificate = params.signed_by(&key, &*self.issuer).unwrap();
         self.write(&format!("{name}.key"), key.serialize_pem().as_bytes());
         self.write(&format!("{name}.crt"), certificate.pem().as_bytes());
     }
 
-    /// Writes its own key to `<name>.key`, for programs that sign.
+    /// Writes the CA's private key to `<name>.key`, for programs that sign certificates.
     pub fn write_key(&self, name: &str) {
         self.write(
             &format!("{name}.key"),
@@ -78,7 +78,7 @@ impl Authority {
         );
     }
 
-    /// Writes a list of revoked certificates, in the only form that etcd reads.
+    /// Writes a certificate revocation list in DER, the only format that etcd reads.
     pub fn revoke(&self, list: &str, names: &[&str]) {
         let revoked = |name: &&str| RevokedCertParams {
             serial_number: serial(name),
@@ -97,15 +97,15 @@ impl Authority {
         self.write(list, list_params.signed_by(&*self.issuer).unwrap().der());
     }
 
-    /// Replaces a file as a whole.
+    /// Replaces a file atomically.
     fn write(&self, name: &str, bytes: &[u8]) {
-        let part = self.folder.join(format!("{name}.part"));
-        std::fs::write(&part, bytes).unwrap();
-        std::fs::rename(&part, self.folder.join(name)).unwrap();
+        let temporary = self.dir.join(format!("{name}.part"));
+        std::fs::write(&temporary, bytes).unwrap();
+        std::fs::rename(&temporary, self.dir.join(name)).unwrap();
     }
 }
 
-/// The serial number of a certificate with this common name.
+/// Derives a serial number from a common name.
 fn serial(name: &str) -> SerialNumber {
     let add = |sum: u64, byte: u8| sum.wrapping_mul(31).wrapping_add(u64::from(byte));
     SerialNumber::from(name.bytes().fold(1, add) >> 1)

@@ -31,7 +31,7 @@ pub struct Cluster {
     /// Additional flags for each member.
     pub flags: Vec<Vec<String>>,
     /// Holds the data directories.
-    pub folder: TempDir,
+    pub dir: TempDir,
 }
 
 impl Cluster {
@@ -45,7 +45,7 @@ impl Cluster {
             peers: urls().collect(),
             apis: Vec::new(),
             flags: vec![Vec::new(); members],
-            folder: TempDir::new().unwrap(),
+            dir: TempDir::new().unwrap(),
         };
         cluster.election_timeout(3000)
     }
@@ -80,7 +80,7 @@ impl Cluster {
         self
     }
 
-    /// The same in place.
+    /// Like [`Self::started`], but takes `&mut self`.
     pub fn start_all(&mut self) {
         // No member is ready before there is a quorum, so start all of them before waiting.
         self.nodes = self
@@ -97,7 +97,7 @@ impl Cluster {
         self.launch_under(&[], index, &[])
     }
 
-    /// The same with more flags, and started by `wrapper`, which replaces itself with the member.
+    /// Like [`Self::launch`], with additional flags. `wrapper` is a command that execs the member.
     pub fn launch_under(&self, wrapper: &[&str], index: usize, flags: &[&str]) -> Node {
         let members = NAMES.iter().zip(&self.peers);
         let members: Vec<_> = members.map(|(name, url)| format!("{name}={url}")).collect();
@@ -114,8 +114,8 @@ impl Cluster {
         if let Some(api) = self.apis.get(index) {
             command.arg(format!("--listen-api-urls=http://{api}"));
         }
-        let own = self.flags[index].iter().map(String::as_str);
-        let flags: Vec<_> = own.chain(flags.iter().copied()).collect();
+        let member_flags = self.flags[index].iter().map(String::as_str);
+        let flags: Vec<_> = member_flags.chain(flags.iter().copied()).collect();
         Node::serve(
             &mut command,
             &self.path(index),
@@ -154,18 +154,19 @@ impl Cluster {
 
     /// The data directory of a member.
     pub fn path(&self, index: usize) -> PathBuf {
-        self.folder.path().join(NAMES[index])
+        self.dir.path().join(NAMES[index])
     }
 
-    /// The index of the leader, once a running member reports that it is. Needs client ports without TLS.
+    /// Waits until a running member reports itself as the leader, and returns its index. Requires plaintext client
+    /// ports.
     pub fn leader(&self) -> usize {
-        let leads = |node: &Option<Node>| {
+        let is_leader = |node: &Option<Node>| {
             let Some(node) = node else { return false };
             let status = http::post(&node.endpoint, "/v3/maintenance/status", "{}").body;
             let status: serde_json::Value = serde_json::from_str(&status).unwrap();
             status["leader"].is_string() && status["leader"] == status["header"]["member_id"]
         };
-        eventually("a leader", || self.nodes.iter().position(leads))
+        eventually("a leader", || self.nodes.iter().position(is_leader))
     }
 
     fn indexes(&self) -> std::ops::Range<usize> {

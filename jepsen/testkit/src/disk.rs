@@ -1,4 +1,4 @@
-//! A disk for one test, which can be filled.
+//! A small per-test file system for disk-full tests.
 
 use std::fs::{File, OpenOptions};
 use std::path::{Path, PathBuf};
@@ -6,8 +6,8 @@ use std::process::Command;
 
 /// A mounted ext4 image; unmounted and deleted when dropped.
 pub struct Disk {
-    /// The folder of the image.
-    folder: tempfile::TempDir,
+    /// Holds the image file.
+    dir: tempfile::TempDir,
     mount: PathBuf,
 }
 
@@ -24,26 +24,30 @@ fn run(command: &mut Command) -> Result<(), String> {
 }
 
 impl Disk {
-    /// None if mounting is not allowed; prints why.
+    /// Mounts an image of `bytes` bytes. If mounting is not permitted, prints the reason and returns `None`.
     pub fn new(bytes: u64) -> Option<Self> {
-        let folder = tempfile::tempdir().expect("a folder");
-        let mount = folder.path().join("disk");
-        Self::made(folder, mount, bytes)
+        let dir = tempfile::tempdir().expect("the directory is accessible");
+        let mount = dir.path().join("disk");
+        Self::create(dir, mount, bytes)
     }
 
-    /// The same, mounted at a folder that does not exist yet.
+    /// Like [`Self::new`], but mounts at `mount`, which must not exist yet.
     pub fn at(mount: PathBuf, bytes: u64) -> Option<Self> {
-        Self::made(tempfile::tempdir().expect("a folder"), mount, bytes)
+        Self::create(
+            tempfile::tempdir().expect("the directory is accessible"),
+            mount,
+            bytes,
+        )
     }
 
-    fn made(folder: tempfile::TempDir, mount: PathBuf, bytes: u64) -> Option<Self> {
-        let disk = Self { folder, mount };
-        let image = disk.folder.path().join("image");
-        let made = File::create(&image)
+    fn create(dir: tempfile::TempDir, mount: PathBuf, bytes: u64) -> Option<Self> {
+        let disk = Self { dir, mount };
+        let image = disk.dir.path().join("image");
+        let created = File::create(&image)
             .and_then(|file| file.set_len(bytes))
             .and_then(|()| std::fs::create_dir(disk.mount()))
             .map_err(|error| error.to_string());
-        let mounted = made
+        let mounted = created
             .and_then(|()| {
                 // Reserve nothing for root, so that all free space can be used.
                 run(Command::new("mkfs.ext4")
@@ -77,49 +81,52 @@ impl Disk {
         self.mount().join("data")
     }
 
-    /// The free bytes.
+    /// Returns the free space in bytes.
     pub fn free(&self) -> u64 {
-        let found = rustix::fs::statvfs(self.mount()).expect("a file system");
-        found.f_bavail * found.f_frsize
+        let stats = rustix::fs::statvfs(self.mount()).expect("statvfs succeeds");
+        stats.f_bavail * stats.f_frsize
     }
 
-    /// Fills the disk with other files, until only this many bytes are free.
-    pub fn leave(&self, bytes: u64) {
+    /// Writes filler files until only `bytes` bytes are free.
+    pub fn fill_leaving(&self, bytes: u64) {
         let mut count = 0;
         // It takes several files to fill the disk to its last block.
         while self.free() > bytes && count < 20 {
             let file = self.mount().join(format!("filler{count}"));
-            let take = (self.free() - bytes).max(4096);
-            allocate(&file, take);
+            let size = (self.free() - bytes).max(4096);
+            allocate(&file, size);
             count += 1;
         }
         if bytes == 0 {
-            // Also fill what is left for metadata.
+            // Also use up the blocks that remain for metadata.
             let mut options = OpenOptions::new();
             let mut tail = options
                 .append(true)
                 .create(true)
                 .open(self.mount().join("filler-tail"))
-                .expect("a file");
+                .expect("the filler file can be created");
             while std::io::Write::write(&mut tail, &[0; 4096]).is_ok() {}
             let _ = tail.sync_all();
         }
     }
 
-    /// Removes the files that [`Self::leave`] wrote.
+    /// Removes the files that [`Self::fill_leaving`] wrote.
     pub fn clear(&self) {
-        for entry in std::fs::read_dir(self.mount()).expect("a folder").flatten() {
+        for entry in std::fs::read_dir(self.mount())
+            .expect("the directory is accessible")
+            .flatten()
+        {
             if entry.file_name().to_string_lossy().starts_with("filler") {
-                std::fs::remove_file(entry.path()).expect("a file of ours");
+                std::fs::remove_file(entry.path()).expect("the filler file can be removed");
             }
         }
     }
 }
 
 fn allocate(path: &Path, bytes: u64) {
-    let file = File::create(path).expect("a file");
+    let file = File::create(path).expect("the filler file can be created");
     let flags = rustix::fs::FallocateFlags::empty();
-    // A little less may be free than there seems to be.
+    // Slightly less space may be available than statvfs reports.
     let mut bytes = bytes;
     while rustix::fs::fallocate(&file, flags, 0, bytes).is_err() && bytes > 4096 {
         bytes = bytes / 16 * 15;

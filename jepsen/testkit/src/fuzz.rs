@@ -1,8 +1,7 @@
-//! Fuzzing on the stable toolchain: files of a corpus, changed in every way that breaks decoders, and random bytes.
+//! A mutation fuzzer for the stable toolchain. Inputs are mutated corpus files and random bytes.
 //!
-//! A case is a function of seed and number, so a failure is replayed by its seed. `ITERATIONS`
-//! sets how many cases there are. A case that panics is saved and named; one that does not end, or that wants
-//! gigabytes, ends the process.
+//! Each case is determined by the seed and its number, so a seed reproduces a failure. `ITERATIONS` sets the number of
+//! cases. A case that panics is saved to a file. A case that hangs or allocates gigabytes aborts the process.
 
 use std::path::{Path, PathBuf};
 use std::sync::Once;
@@ -12,15 +11,15 @@ use std::time::{Duration, Instant};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-/// How long one case may take, on the slowest of machines.
+/// Timeout for one case, generous enough for the slowest machines.
 const CASE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Memory that a test may take beyond what it has at its start.
-const MEMORY: u64 = 4 << 30;
-/// How many bytes a decoder may give out for each byte that it gets.
-const GROWTH: usize = 64;
-const LONGEST_RANDOM: usize = 300;
+/// Address space that a test may use in addition to what it has at startup.
+const MAX_EXTRA_MEMORY: u64 = 4 << 30;
+/// Maximum bytes of decoder output per byte of input.
+const MAX_AMPLIFICATION: usize = 64;
+const MAX_RANDOM_LENGTH: usize = 300;
 
-/// Numbers at which lengths, shifts and signs go wrong.
+/// Boundary values for lengths, shifts and signs.
 const INTERESTING: [u64; 16] = [
     0,
     1,
@@ -40,22 +39,22 @@ const INTERESTING: [u64; 16] = [
     0xffff_ffff_ffff_ffff,
 ];
 
-/// The folder `tests/corpus/<name>` of the package under test.
-pub fn folder(name: &str) -> PathBuf {
+/// Returns the directory `tests/corpus/<name>` of the package under test.
+pub fn corpus_dir(name: &str) -> PathBuf {
     // Cargo runs a test in the directory of its package.
     Path::new("tests/corpus").join(name)
 }
 
-/// The files of a corpus.
+/// Reads the files of a corpus.
 pub fn files(name: &str) -> Vec<Vec<u8>> {
-    let files = std::fs::read_dir(folder(name)).expect("the corpus is there");
+    let files = std::fs::read_dir(corpus_dir(name)).expect("the corpus exists");
     let mut paths: Vec<_> = files
-        .map(|file| file.expect("it is a file").path())
+        .map(|file| file.expect("the directory entry is readable").path())
         .collect();
     paths.sort();
     let corpus: Vec<_> = paths
         .iter()
-        .map(|path| std::fs::read(path).expect("it can be read"))
+        .map(|path| std::fs::read(path).expect("the corpus file is readable"))
         .collect();
     assert!(!corpus.is_empty(), "no corpus for {name}");
     corpus
@@ -63,15 +62,15 @@ pub fn files(name: &str) -> Vec<Vec<u8>> {
 
 /// Replaces the corpus of a decoder.
 pub fn write_corpus(name: &str, files: &[Vec<u8>]) {
-    let folder = folder(name);
-    std::fs::remove_dir_all(&folder).ok();
-    std::fs::create_dir_all(&folder).expect("the folder can be made");
-    for (nth, file) in files.iter().enumerate() {
-        std::fs::write(folder.join(format!("{nth:02}")), file).expect("the file can be written");
+    let dir = corpus_dir(name);
+    std::fs::remove_dir_all(&dir).ok();
+    std::fs::create_dir_all(&dir).expect("the directory can be created");
+    for (index, file) in files.iter().enumerate() {
+        std::fs::write(dir.join(format!("{index:02}")), file).expect("the file can be written");
     }
 }
 
-/// Runs `decode` over `executions` cases of the corpus `name`. `decode` returns how many bytes it gave out.
+/// Runs `decode` on `executions` cases derived from the corpus `name`. `decode` returns its output size in bytes.
 pub fn fuzz(name: &str, executions: u64, decode: impl Fn(&[u8]) -> usize) {
     limit_memory();
     fuzz_unlimited(name, executions, decode);
@@ -80,52 +79,58 @@ pub fn fuzz(name: &str, executions: u64, decode: impl Fn(&[u8]) -> usize) {
 /// Like [`fuzz`], but without a memory limit for the process: for unit tests, which share it with many others.
 pub fn fuzz_unlimited(name: &str, executions: u64, decode: impl Fn(&[u8]) -> usize) {
     let corpus = files(name);
-    let make = |seed, number| case(seed, number, &corpus);
-    run(name, executions, &make, decode);
+    let generate = |seed, number| case(seed, number, &corpus);
+    run(name, executions, &generate, decode);
 }
 
-/// Like `fuzz`, over cases that `make` makes: with checksums in a file, for example, most simple changes would only
-/// test the checksum. Returns the number of cases.
-pub fn fuzz_made(
+/// Like [`fuzz`], but takes its cases from `generate`. Useful for formats with checksums, where most blind mutations
+/// would only exercise the checksum. Returns the number of cases.
+pub fn fuzz_generated(
     name: &str,
     executions: u64,
-    make: impl Fn(&mut StdRng) -> Vec<u8> + Sync,
+    generate: impl Fn(&mut StdRng) -> Vec<u8> + Sync,
     decode: impl Fn(&[u8]) -> usize,
 ) -> u64 {
     limit_memory();
-    let make = |seed, number| make(&mut random_of(seed, number));
-    run(name, executions, &make, decode)
+    let generate = |seed, number| generate(&mut case_rng(seed, number));
+    run(name, executions, &generate, decode)
 }
 
-/// Makes the case of a seed and a number.
-type Make<'a> = dyn Fn(u64, u64) -> Vec<u8> + Sync + 'a;
+/// Generates the input for a seed and a case number.
+type Generator<'a> = dyn Fn(u64, u64) -> Vec<u8> + Sync + 'a;
 
-fn run(name: &str, executions: u64, make: &Make<'_>, decode: impl Fn(&[u8]) -> usize) -> u64 {
+fn run(
+    name: &str,
+    executions: u64,
+    generate: &Generator<'_>,
+    decode: impl Fn(&[u8]) -> usize,
+) -> u64 {
     let seed = crate::seed();
     let executions = crate::from_env("ITERATIONS").unwrap_or(executions);
     eprintln!("{name}: SEED={seed}, {executions} cases");
-    let (number, is_over) = (AtomicU64::new(0), AtomicBool::new(false));
+    let (number, is_done) = (AtomicU64::new(0), AtomicBool::new(false));
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            watch(name, &number, &is_over, &|number| make(seed, number));
+            watchdog(name, &number, &is_done, &|number| generate(seed, number));
         });
-        for nth in 0..executions {
-            number.store(nth, Ordering::Relaxed);
-            let input = make(seed, nth);
-            let given = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| decode(&input)));
-            let is_fine = given
-                .as_ref()
-                .is_ok_and(|given| *given <= (1 << 16) + GROWTH * input.len());
-            if !is_fine {
-                is_over.store(true, Ordering::Relaxed);
-                let saved = save(name, nth, &input);
+        for index in 0..executions {
+            number.store(index, Ordering::Relaxed);
+            let input = generate(seed, index);
+            let output_bytes =
+                std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| decode(&input)));
+            let is_ok = output_bytes.as_ref().is_ok_and(|output_bytes| {
+                *output_bytes <= (1 << 16) + MAX_AMPLIFICATION * input.len()
+            });
+            if !is_ok {
+                is_done.store(true, Ordering::Relaxed);
+                let saved = save(name, index, &input);
                 panic!(
-                    "{name}: SEED={seed}, case {nth} gave {given:?}; it is in {}",
+                    "{name}: SEED={seed}, case {index} returned {output_bytes:?}; input saved to {}",
                     saved.display()
                 );
             }
         }
-        is_over.store(true, Ordering::Relaxed);
+        is_done.store(true, Ordering::Relaxed);
     });
     executions
 }
@@ -136,10 +141,10 @@ fn save(name: &str, number: u64, input: &[u8]) -> PathBuf {
     path
 }
 
-/// Ends the process if a case does not end.
-fn watch(name: &str, number: &AtomicU64, is_over: &AtomicBool, case: &dyn Fn(u64) -> Vec<u8>) {
+/// Aborts the process if a case hangs.
+fn watchdog(name: &str, number: &AtomicU64, is_done: &AtomicBool, case: &dyn Fn(u64) -> Vec<u8>) {
     let mut last = (u64::MAX, Instant::now());
-    while !is_over.load(Ordering::Relaxed) {
+    while !is_done.load(Ordering::Relaxed) {
         std::thread::sleep(Duration::from_millis(20));
         let now = number.load(Ordering::Relaxed);
         if now != last.0 {
@@ -147,7 +152,7 @@ fn watch(name: &str, number: &AtomicU64, is_over: &AtomicBool, case: &dyn Fn(u64
         } else if last.1.elapsed() > CASE_TIMEOUT {
             let saved = save(name, now, &case(now));
             eprintln!(
-                "{name}: case {now} does not end; it is in {}",
+                "{name}: case {now} timed out; input saved to {}",
                 saved.display()
             );
             std::process::abort();
@@ -155,7 +160,7 @@ fn watch(name: &str, number: &AtomicU64, is_over: &AtomicBool, case: &dyn Fn(u64
     }
 }
 
-/// Limits memory: an allocation far beyond any input ends the process.
+/// Limits the address space, so that an excessive allocation aborts the process.
 fn limit_memory() {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     static ONCE: Once = Once::new();
@@ -165,41 +170,44 @@ fn limit_memory() {
             .split(' ')
             .next()
             .and_then(|pages| pages.parse::<u64>().ok());
-        let limit = pages.unwrap_or(0) * 4096 + MEMORY;
+        let limit = pages.unwrap_or(0) * 4096 + MAX_EXTRA_MEMORY;
         let maximum = getrlimit(Resource::As).maximum;
         let current = Some(maximum.map_or(limit, |maximum| maximum.min(limit)));
         setrlimit(Resource::As, Rlimit { current, maximum }).expect("a lower limit is allowed");
     });
 }
 
-fn random_of(seed: u64, number: u64) -> StdRng {
+fn case_rng(seed: u64, number: u64) -> StdRng {
     StdRng::seed_from_u64(seed ^ number.wrapping_mul(0x9e37_79b9_7f4a_7c15))
 }
 
-/// The case of a number: first the corpus as it is, then changes of it.
+/// Returns the input for a case number: first the unmodified corpus files, then mutations of them.
 fn case(seed: u64, number: u64, corpus: &[Vec<u8>]) -> Vec<u8> {
-    if let Some(file) = usize::try_from(number).ok().and_then(|nth| corpus.get(nth)) {
+    if let Some(file) = usize::try_from(number)
+        .ok()
+        .and_then(|index| corpus.get(index))
+    {
         return file.clone();
     }
-    let mut random = random_of(seed, number);
+    let mut random = case_rng(seed, number);
     if random.random_ratio(1, 20) {
-        let length = random.random_range(0..LONGEST_RANDOM);
+        let length = random.random_range(0..MAX_RANDOM_LENGTH);
         return (0..length).map(|_| random.random()).collect();
     }
     let mut bytes = corpus[random.random_range(0..corpus.len())].clone();
-    let most = [2, 4, 12][random.random_range(0..3)];
-    for _ in 0..random.random_range(1..most) {
-        change(&mut bytes, corpus, &mut random);
+    let max_mutations = [2, 4, 12][random.random_range(0..3)];
+    for _ in 0..random.random_range(1..max_mutations) {
+        mutate(&mut bytes, corpus, &mut random);
     }
     bytes
 }
 
-fn change(bytes: &mut Vec<u8>, corpus: &[Vec<u8>], random: &mut StdRng) {
+fn mutate(bytes: &mut Vec<u8>, corpus: &[Vec<u8>], random: &mut StdRng) {
     let length = bytes.len();
     let at = random.random_range(0..=length);
-    // Most fields are short, and so are most useful changes.
-    let longest = [2, 9, 64, 4096][random.random_range(0..4)].min(length - at + 1);
-    let end = at + random.random_range(0..longest);
+    // Most fields are short, so prefer short mutations.
+    let max_length = [2, 9, 64, 4096][random.random_range(0..4)].min(length - at + 1);
+    let end = at + random.random_range(0..max_length);
     match random.random_range(0..10) {
         0 if length > 0 => bytes[at % length] ^= 1 << random.random_range(0..8),
         1 if length > 0 => bytes[at % length] = random.random(),
@@ -216,9 +224,9 @@ fn change(bytes: &mut Vec<u8>, corpus: &[Vec<u8>], random: &mut StdRng) {
             bytes.splice(at.., other[from..].iter().copied());
         }
         6 => {
-            let filling = [0, 0xff, b'9', b'{', random.random()][random.random_range(0..5)];
+            let filler = [0, 0xff, b'9', b'{', random.random()][random.random_range(0..5)];
             let count = random.random_range(0..40);
-            bytes.splice(at..at, std::iter::repeat_n(filling, count));
+            bytes.splice(at..at, std::iter::repeat_n(filler, count));
         }
         7 if length > 0 => {
             let step = random.random_range(1..5);
@@ -230,7 +238,7 @@ fn change(bytes: &mut Vec<u8>, corpus: &[Vec<u8>], random: &mut StdRng) {
             };
         }
         _ => {
-            // In place of a field, or before it.
+            // Overwrite a field, or insert before it.
             let new = number(random);
             let replaced = if random.random() {
                 new.len().min(length - at)
@@ -242,10 +250,10 @@ fn change(bytes: &mut Vec<u8>, corpus: &[Vec<u8>], random: &mut StdRng) {
     }
 }
 
-/// An interesting number, in one of the forms in which numbers are written.
+/// Returns a boundary value, encoded as little-endian, big-endian, decimal or varint.
 fn number(random: &mut StdRng) -> Vec<u8> {
-    let near = random.random_range(0..3_u64).wrapping_sub(1);
-    let number = INTERESTING[random.random_range(0..INTERESTING.len())].wrapping_add(near);
+    let delta = random.random_range(0..3_u64).wrapping_sub(1);
+    let number = INTERESTING[random.random_range(0..INTERESTING.len())].wrapping_add(delta);
     let width = [1, 2, 4, 8][random.random_range(0..4)];
     match random.random_range(0..4) {
         0 => number.to_le_bytes()[..width].to_vec(),

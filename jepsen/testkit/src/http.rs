@@ -1,21 +1,21 @@
-//! A plain client for HTTP/1.1, which shows each header that was sent and that came back.
+//! A minimal HTTP/1.1 client that gives tests full control over request headers and exposes all response headers.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 
 /// A response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct Response {
     /// The status code.
     pub status: u16,
-    /// Names in lower case, in the order of the wire.
+    /// Headers in wire order, with lower-case names.
     pub headers: Vec<(String, String)>,
     /// The decoded body.
     pub body: String,
 }
 
-impl Answer {
-    /// The first value of a header, by its lower-case name.
+impl Response {
+    /// Returns the first value of a header, given its lower-case name.
     pub fn header(&self, name: &str) -> Option<&str> {
         let found = self.headers.iter().find(|(other, _)| other == name);
         found.map(|(_, value)| value.as_str())
@@ -23,23 +23,23 @@ impl Answer {
 }
 
 /// Sends a GET request.
-pub fn get(endpoint: &str, path: &str) -> Answer {
+pub fn get(endpoint: &str, path: &str) -> Response {
     call(endpoint, "GET", path, &[], "")
 }
 
 /// Sends a POST request.
-pub fn post(endpoint: &str, path: &str, body: &str) -> Answer {
+pub fn post(endpoint: &str, path: &str, body: &str) -> Response {
     call(endpoint, "POST", path, &[], body)
 }
 
-/// One request on a connection of its own.
+/// Sends a request on a new connection and reads the response.
 pub fn call(
     endpoint: &str,
     method: &str,
     path: &str,
     headers: &[(&str, &str)],
     body: &str,
-) -> Answer {
+) -> Response {
     let mut stream = open(endpoint, method, path, headers, body);
     let (status, headers) = head(&mut stream);
     let is_chunked = headers
@@ -52,14 +52,14 @@ pub fn call(
         stream.read_to_string(&mut body).unwrap();
         body
     };
-    Answer {
+    Response {
         status,
         headers,
         body,
     }
 }
 
-/// Sends a request; the response is still to be read.
+/// Sends a request and returns the connection without reading the response.
 pub fn open(
     endpoint: &str,
     method: &str,
@@ -76,12 +76,12 @@ pub fn open(
         request += &format!("{name}: {value}\r\n");
     }
     request += &format!("content-length: {}\r\n\r\n{body}", body.len());
-    // A server that refuses early may close before it has read all.
+    // A server that rejects the request early may close the connection before reading all of it.
     let _ = stream.write_all(request.as_bytes());
     BufReader::new(stream)
 }
 
-/// Reads status and headers.
+/// Reads the status line and the headers.
 pub fn head(stream: &mut BufReader<TcpStream>) -> (u16, Vec<(String, String)>) {
     let mut line = String::new();
     stream.read_line(&mut line).unwrap();
@@ -97,7 +97,7 @@ pub fn head(stream: &mut BufReader<TcpStream>) -> (u16, Vec<(String, String)>) {
     }
 }
 
-/// The next chunk of a chunked body; nothing at its end.
+/// Reads the next chunk of a chunked body. Returns `None` at the end of the body.
 pub fn chunk(stream: &mut BufReader<TcpStream>) -> Option<String> {
     let mut line = String::new();
     stream.read_line(&mut line).unwrap();

@@ -1,4 +1,4 @@
-//! A server on a folder and ports of its own: Holdfast or the real etcd, which take the same flags.
+//! A server process with its own data directory and ports: Holdfast or etcd, which take the same flags.
 
 use std::ffi::OsStr;
 use std::io::{BufRead, BufReader};
@@ -12,10 +12,10 @@ use rustix::process::{Pid, kill_process};
 
 use crate::{TIMEOUT, eventually, free_port, holdfast};
 
-/// What both servers log when they are ready.
+/// The message that both servers log when they are ready.
 pub(crate) const READY: &str = "ready to serve client requests";
 
-/// The command for `program`, behind a wrapper command if there is one.
+/// Builds the command for `program`, prefixed by `wrapper` unless that is empty.
 pub(crate) fn command(wrapper: &[&str], program: &Path) -> Command {
     let Some((first, arguments)) = wrapper.split_first() else {
         return Command::new(program);
@@ -25,11 +25,11 @@ pub(crate) fn command(wrapper: &[&str], program: &Path) -> Command {
     command
 }
 
-/// A started server. It is killed when it is dropped.
+/// A running server process. Killed when dropped.
 pub struct Node {
     /// The host and port for clients.
     pub endpoint: String,
-    /// Its data folder.
+    /// The data directory.
     pub data_dir: PathBuf,
     child: Child,
     log: Receiver<String>,
@@ -37,31 +37,31 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts Holdfast and waits until it serves.
+    /// Starts Holdfast and waits until it is ready.
     pub fn start(data_dir: &Path) -> Self {
         Self::start_with(data_dir, &[])
     }
 
-    /// The same with more flags.
+    /// Like [`Self::start`], with additional flags.
     pub fn start_with(data_dir: &Path, flags: &[&str]) -> Self {
         Self::start_under(&[], data_dir, flags)
     }
 
-    /// The same, but started by another program, which replaces itself with the node.
+    /// Like [`Self::start_with`], but through `wrapper`, a command that execs the node.
     pub fn start_under(wrapper: &[&str], data_dir: &Path, flags: &[&str]) -> Self {
         let mut node = Self::launch(wrapper, data_dir, flags);
         node.wait_for_log(READY);
         node
     }
 
-    /// Starts Holdfast, which may end by itself.
+    /// Starts Holdfast without waiting for it to become ready.
     pub fn launch(wrapper: &[&str], data_dir: &Path, flags: &[&str]) -> Self {
         let mut command = command(wrapper, &holdfast());
         let client = format!("http://127.0.0.1:{}", free_port());
         Self::serve(&mut command, data_dir, &client, flags)
     }
 
-    /// Starts the only member of a cluster, with these URLs for clients and peers. It does not wait for it.
+    /// Starts a single-member cluster with the given client and peer URLs, without waiting for it to become ready.
     pub fn single(
         program: &Path,
         data_dir: &Path,
@@ -72,7 +72,7 @@ impl Node {
         Self::member(program, data_dir, "default", urls, &cluster, flags)
     }
 
-    /// Starts a member of a new cluster, or starts it again. `cluster` has the form of `--initial-cluster`.
+    /// Starts or restarts a member of a static cluster. `cluster` is the value of `--initial-cluster`.
     pub fn member(
         program: &Path,
         data_dir: &Path,
@@ -105,7 +105,7 @@ impl Node {
         Self::spawn(command, endpoint.to_owned(), data_dir)
     }
 
-    /// Runs a command that becomes a node with this endpoint and folder.
+    /// Spawns `command`, which must run a server with the given endpoint and data directory.
     pub fn spawn(command: &mut Command, endpoint: String, data_dir: &Path) -> Self {
         command.stdout(Stdio::null()).stderr(Stdio::piped());
         let mut child = command
@@ -129,52 +129,52 @@ impl Node {
         }
     }
 
-    /// Waits for a log line that contains `text`, if there was none yet.
-    pub fn wait_for_log(&mut self, text: &str) -> String {
-        if let Some(line) = self.seen.iter().find(|line| line.contains(text)) {
+    /// Returns the first log line that contains `needle`, waiting for one if necessary.
+    pub fn wait_for_log(&mut self, needle: &str) -> String {
+        if let Some(line) = self.seen.iter().find(|line| line.contains(needle)) {
             return line.clone();
         }
         let deadline = Instant::now() + TIMEOUT;
         loop {
-            let left = deadline.saturating_duration_since(Instant::now());
-            match self.log.recv_timeout(left) {
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            match self.log.recv_timeout(remaining) {
                 Ok(line) => {
-                    let found = line.contains(text);
+                    let found = line.contains(needle);
                     self.seen.push(line.clone());
                     if found {
                         return line;
                     }
                 }
                 Err(error) => panic!(
-                    "no log line with {text:?} ({error}); the log so far:\n{}",
+                    "no log line with {needle:?} ({error}); the log so far:\n{}",
                     self.seen.join("\n")
                 ),
             }
         }
     }
 
-    /// Asks again and again whether the server is ready. It must not end meanwhile.
+    /// Polls `is_ready` until it returns true. Panics if the server exits first.
     pub fn wait_until(&mut self, mut is_ready: impl FnMut() -> bool) {
         eventually("the server to be ready", || {
-            assert!(!self.has_ended(), "the server has exited");
+            assert!(!self.has_exited(), "the server has exited");
             is_ready()
         });
     }
 
-    /// The log lines so far that contain `text`.
-    pub fn logged(&mut self, text: &str) -> Vec<&String> {
+    /// Returns the lines logged so far that contain `needle`.
+    pub fn logged(&mut self, needle: &str) -> Vec<&String> {
         self.seen.extend(self.log.try_iter());
         let lines = self.seen.iter();
-        lines.filter(|line| line.contains(text)).collect()
+        lines.filter(|line| line.contains(needle)).collect()
     }
 
-    /// Whether it has ended by itself.
-    pub fn has_ended(&mut self) -> bool {
+    /// Returns whether the process has exited.
+    pub fn has_exited(&mut self) -> bool {
         self.child.try_wait().unwrap().is_some()
     }
 
-    /// Waits until it serves (true) or has ended.
-    pub fn serves(&mut self) -> bool {
+    /// Waits until the server is ready (`true`) or has exited (`false`).
+    pub fn becomes_ready(&mut self) -> bool {
         while let Ok(line) = self.log.recv_timeout(TIMEOUT) {
             let is_ready = line.contains(READY);
             self.seen.push(line);
@@ -185,16 +185,19 @@ impl Node {
         false
     }
 
-    /// Waits until it ends by itself; gives the exit code and all log lines.
+    /// Waits for the process to exit, and returns its exit code and all log lines.
     pub fn wait(mut self) -> (Option<i32>, Vec<String>) {
         let deadline = Instant::now() + TIMEOUT;
         loop {
-            let left = deadline.saturating_duration_since(Instant::now());
-            match self.log.recv_timeout(left) {
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            match self.log.recv_timeout(remaining) {
                 Ok(line) => self.seen.push(line),
                 Err(RecvTimeoutError::Disconnected) => break,
                 Err(RecvTimeoutError::Timeout) => {
-                    panic!("it still runs; its log:\n{}", self.seen.join("\n"))
+                    panic!(
+                        "the process did not exit; its log:\n{}",
+                        self.seen.join("\n")
+                    )
                 }
             }
         }
@@ -202,14 +205,14 @@ impl Node {
         (code, std::mem::take(&mut self.seen))
     }
 
-    /// SIGTERM, then the exit status.
+    /// Sends SIGTERM and waits for the exit status.
     pub fn terminate(mut self) -> ExitStatus {
         self.signal(Signal::TERM);
         self.child.wait().unwrap()
     }
 
-    /// Sends a signal. After SIGSTOP, it returns when all threads have stopped: the others run on until the first one
-    /// has seen the signal.
+    /// Sends a signal. For SIGSTOP, waits until all threads have stopped, because the other threads keep running until
+    /// one of them handles the signal.
     pub fn signal(&self, signal: Signal) {
         let pid = Pid::from_raw(i32::try_from(self.child.id()).unwrap()).unwrap();
         kill_process(pid, signal).unwrap();
@@ -221,20 +224,20 @@ impl Node {
     fn is_stopped(&self) -> bool {
         let threads = std::fs::read_dir(format!("/proc/{}/task", self.child.id())).unwrap();
         threads.flatten().all(|thread| {
-            // A thread that is gone runs no more.
+            // A thread that has exited counts as stopped.
             let stat = std::fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
             let state = stat.rsplit_once(") ").map_or("T", |(_, rest)| &rest[..1]);
             state == "T"
         })
     }
 
-    /// SIGKILL.
+    /// Sends SIGKILL and waits for the process to exit.
     pub fn kill(mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
     }
 
-    /// The id of its process.
+    /// The process ID.
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
@@ -246,15 +249,15 @@ impl Drop for Node {
             self.seen.extend(self.log.try_iter());
             let last = self.seen[self.seen.len().saturating_sub(10)..].join("\n");
             let state = match self.child.try_wait() {
-                Ok(Some(status)) => format!("has ended ({status})"),
-                _ => "still runs".to_owned(),
+                Ok(Some(status)) => format!("has exited ({status})"),
+                _ => "is still running".to_owned(),
             };
             eprintln!(
-                "the node at {} {state}; its log ends:\n{last}",
+                "the node at {} {state}; last log lines:\n{last}",
                 self.endpoint
             );
         }
-        // The node may have ended already.
+        // The process may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

@@ -1,18 +1,18 @@
-//! Where the programs are that tests run.
+//! Locates the binaries that tests run.
 
 use std::env::{self, var_os};
 use std::path::PathBuf;
 
-/// The server that is built with the tests, unless `HOLDFAST_BIN` names another one.
+/// Returns the server binary that is built with the tests. `HOLDFAST_BIN` overrides it.
 #[must_use]
 pub fn holdfast() -> PathBuf {
-    var_os("HOLDFAST_BIN").map_or_else(|| built("holdfast-tested"), PathBuf::from)
+    var_os("HOLDFAST_BIN").map_or_else(|| workspace_binary("holdfast-tested"), PathBuf::from)
 }
 
-/// A program of the workspace. Cargo builds it beside the tests.
+/// Returns the path of a binary that Cargo builds in this workspace.
 #[must_use]
-pub fn built(name: &str) -> PathBuf {
-    // A test is target/<profile>/deps/<test>, and a program is target/<profile>/<name>.
+pub fn workspace_binary(name: &str) -> PathBuf {
+    // Tests are in target/<profile>/deps/, and binaries in target/<profile>/.
     let test = env::current_exe().unwrap();
     existing(
         test.ancestors().nth(2).unwrap().join(name),
@@ -20,24 +20,24 @@ pub fn built(name: &str) -> PathBuf {
     )
 }
 
-/// The folder that `.ci/tools.sh` puts other people's programs into.
+/// Returns the directory where `.ci/tools.sh` installs third-party tools.
 #[must_use]
 pub fn tools() -> PathBuf {
-    let usual = || PathBuf::from(var_os("HOME").unwrap()).join(".cache/holdfast");
-    let cache = var_os("HOLDFAST_CACHE").map_or_else(usual, PathBuf::from);
+    let default = || PathBuf::from(var_os("HOME").unwrap()).join(".cache/holdfast");
+    let cache = var_os("HOLDFAST_CACHE").map_or_else(default, PathBuf::from);
     cache.join("tools")
 }
 
-/// A program that `.ci/tools.sh` installs, such as `etcd` or `kubectl`. `ETCD` names another etcd.
+/// Returns the path of a tool that `.ci/tools.sh` installs, such as `etcd` or `kubectl`. `ETCD` overrides etcd's path.
 #[must_use]
 pub fn tool(name: &str) -> PathBuf {
     match (name, var_os("ETCD")) {
-        ("etcd", Some(chosen)) => chosen.into(),
+        ("etcd", Some(path)) => path.into(),
         _ => existing(tools().join("bin").join(name), "`.ci/tools.sh` installs it"),
     }
 }
 
-/// The real etcdctl.
+/// Returns the path of upstream etcdctl.
 #[must_use]
 pub fn etcdctl() -> PathBuf {
     tool("etcdctl")

@@ -1,4 +1,4 @@
-//! The real etcd and its tools, to compare with.
+//! Upstream etcd and its tools, for differential tests.
 
 use std::net::TcpStream;
 use std::path::Path;
@@ -6,58 +6,58 @@ use std::process::Command;
 
 use crate::{Node, free_port, http, tool};
 
-/// Fails if etcd does not have the version to compare with, so that nobody compares with another one by mistake. An
-/// etcd that the user has chosen may have any version.
+/// Panics unless etcd has the reference version, to prevent accidental comparisons with another one. The check is
+/// skipped if `ETCD` selects the binary.
 pub fn check_version() {
     if std::env::var_os("ETCD").is_none() {
-        let version = says("etcd", &["--version"]);
+        let version = run_tool("etcd", &["--version"]);
         let path = tool("etcd");
         assert!(
             version.starts_with("etcd Version: 3.7."),
-            "{} is not etcd 3.7: run `.ci/tools.sh etcd`, or choose another one by ETCD=/path\n{version}",
+            "{} is not etcd 3.7: run `.ci/tools.sh etcd`, or select another binary with ETCD=/path\n{version}",
             path.display()
         );
     }
 }
 
-/// Runs a tool, which must succeed; what it printed.
-pub fn says(name: &str, arguments: &[&str]) -> String {
+/// Runs a tool and returns its standard output. Panics if it fails.
+pub fn run_tool(name: &str, arguments: &[&str]) -> String {
     let output = Command::new(tool(name)).args(arguments).output().unwrap();
-    let complaint = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{name} {arguments:?}: {complaint}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{name} {arguments:?}: {stderr}");
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// A peer URL for a new member.
+/// Allocates a peer URL for a new member.
 pub fn peer_url() -> String {
     format!("http://127.0.0.1:{}", free_port())
 }
 
-/// A started `etcd`; killed when dropped.
+/// A running etcd process. Killed when dropped.
 pub struct Etcd {
     /// The host and port for clients.
     pub endpoint: String,
     /// The process.
     pub node: Node,
     /// Removed with the server.
-    folder: Option<tempfile::TempDir>,
+    dir: Option<tempfile::TempDir>,
 }
 
 impl Etcd {
-    /// Starts one on an empty folder and waits until it serves.
+    /// Starts etcd with an empty data directory and waits until it is healthy.
     pub fn start() -> Self {
         Self::start_with(&[])
     }
 
-    /// The same with more flags.
+    /// Like [`Self::start`], with additional flags.
     pub fn start_with(flags: &[&str]) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let mut etcd = Self::start_on(&folder.path().join("data"), &peer_url(), flags);
-        etcd.folder = Some(folder);
+        let dir = tempfile::tempdir().unwrap();
+        let mut etcd = Self::start_on(&dir.path().join("data"), &peer_url(), flags);
+        etcd.dir = Some(dir);
         etcd
     }
 
-    /// The same on a folder of the caller's, known to peers by `peer`.
+    /// Like [`Self::start_with`], with the given data directory and peer URL.
     pub fn start_on(data_dir: &Path, peer: &str, flags: &[&str]) -> Self {
         let endpoint = format!("127.0.0.1:{}", free_port());
         let flags = [&["--log-level", "error"], flags].concat();
@@ -67,12 +67,12 @@ impl Etcd {
         Self {
             endpoint,
             node,
-            folder: None,
+            dir: None,
         }
     }
 }
 
-/// Whether a server answers at this address without TLS, and says that it is well.
+/// Returns whether the server at `address` reports healthy over plain HTTP.
 pub fn is_healthy(address: &str) -> bool {
     TcpStream::connect(address).is_ok() && http::get(address, "/health").status == 200
 }

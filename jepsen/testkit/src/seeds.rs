@@ -1,7 +1,7 @@
-//! The seeds of tests that choose at random.
+//! Seeds for randomized tests.
 //!
-//! `make test` always takes the same seeds, so a red test means that the change under test is at fault. `make explore`
-//! sets `EXPLORE`, and then each run takes others. `SEED` repeats one run.
+//! `make test` always uses the same seeds, so a failure points to the change under test. `make explore` sets `EXPLORE`,
+//! which picks new seeds for each run. `SEED` reproduces one run.
 
 use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
@@ -11,17 +11,17 @@ use rand::rngs::StdRng;
 use rand::{RngCore, SeedableRng};
 
 /// The seed of each test in `make test`.
-const FIXED: u64 = 15;
+const DEFAULT_SEED: u64 = 15;
 
-/// A number from the environment: how a run is repeated or made longer.
+/// Reads a number from an environment variable, such as a seed or an iteration count.
 #[must_use]
 pub fn from_env(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
-/// The seed of a test: `SEED`, else `FIRST_SEED`, else the same each time or, with `EXPLORE`, another each time.
+/// Returns the seed for a test: `SEED`, else `FIRST_SEED`, else a random seed if `EXPLORE` is set, else a fixed one.
 ///
-/// It is printed, so that a failed run can be repeated.
+/// Prints the seed, so that a failure can be reproduced.
 #[must_use]
 pub fn seed() -> u64 {
     let seed = from_env("SEED")
@@ -29,13 +29,13 @@ pub fn seed() -> u64 {
         .unwrap_or_else(|| match std::env::var_os("EXPLORE") {
             // Short enough to type.
             Some(_) => RandomState::new().hash_one(()) >> 32,
-            None => FIXED,
+            None => DEFAULT_SEED,
         });
     eprintln!("SEED={seed}");
     seed
 }
 
-/// The seeds of so many runs; with `SEED`, only that one.
+/// Returns the seeds for `runs` runs, or only `SEED` if that is set.
 #[must_use]
 pub fn seeds(runs: u64) -> Range<u64> {
     let first = seed();
@@ -43,12 +43,12 @@ pub fn seeds(runs: u64) -> Range<u64> {
     first..first + runs
 }
 
-/// The same as [`seeds`], but each one is printed before its run. So a test that fails has printed the bad one last.
+/// Like [`seeds`], but prints each seed before its run, so the last one printed is the one that failed.
 pub fn each_seed(runs: u64) -> impl Iterator<Item = u64> {
     seeds(runs).inspect(|seed| eprintln!("SEED={seed}"))
 }
 
-/// Bytes that do not compress. Each call returns different ones.
+/// Returns incompressible bytes that differ on each call.
 pub fn noise(length: usize) -> Vec<u8> {
     static CALLS: AtomicU64 = AtomicU64::new(0);
     let mut bytes = vec![0; length];

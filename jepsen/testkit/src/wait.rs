@@ -47,7 +47,7 @@ impl<T, E> Attempt for Result<T, E> {
     }
 }
 
-/// A condition, with the state to show if it never holds.
+/// Converts a condition into an attempt. `state` is shown if the wait times out.
 pub fn check<E>(condition: bool, state: E) -> Result<(), E> {
     if condition { Ok(()) } else { Err(state) }
 }
@@ -91,7 +91,7 @@ pub fn retry<A: Attempt>(
     }
 }
 
-/// The pauses between attempts: a twentieth of the time so far. They end with the timeout.
+/// Yields the delays between attempts, each a twentieth of the elapsed time, until `timeout` expires.
 fn intervals(timeout: Duration) -> impl Iterator<Item = Duration> {
     let start = Instant::now();
     std::iter::repeat_with(move || start.elapsed())

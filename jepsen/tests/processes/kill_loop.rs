@@ -1,25 +1,25 @@
-//! `kill -9` at random moments under load: nothing acknowledged is lost, nothing is made up.
+//! `kill -9` at random times under load must not lose acknowledged writes or invent any.
 //!
-//! `SEED` replays the choices (not the machine's timing), `RUNS` sets how many runs there are.
+//! `SEED` replays the random choices (but not the machine's timing), and `RUNS` sets the number of runs.
 
 use anyhow::ensure;
 use holdfast_testkit::{from_env, seed, seeds};
 
-use super::{one_member, pass};
+use super::{run_expecting_pass, single_member};
 
-/// Kills in one run.
+/// Kills per run.
 const KILLS: u32 = 50;
 
 #[test]
 fn no_acknowledged_write_is_lost_by_kill_9() -> anyhow::Result<()> {
     for seed in seeds(from_env("RUNS").unwrap_or(1)) {
-        let mut conditions = one_member(&["kill-one"], seed)?;
-        conditions.rounds = KILLS;
-        conditions.seconds = 10;
-        let (measures, _) = pass(&conditions)?;
+        let mut config = single_member(&["kill-one"], seed)?;
+        config.rounds = KILLS;
+        config.seconds = 10;
+        let (stats, _) = run_expecting_pass(&config)?;
         ensure!(
-            measures.writes > u64::from(KILLS),
-            "the load was too small to mean anything"
+            stats.writes > u64::from(KILLS),
+            "too few writes were acknowledged"
         );
     }
     Ok(())
@@ -27,10 +27,10 @@ fn no_acknowledged_write_is_lost_by_kill_9() -> anyhow::Result<()> {
 
 #[test]
 fn no_acknowledged_write_is_lost_by_a_clean_stop_under_load() -> anyhow::Result<()> {
-    let mut conditions = one_member(&["term-one"], seed())?;
-    conditions.rounds = 3;
-    conditions.seconds = 3;
-    let (_, log) = pass(&conditions)?;
+    let mut config = single_member(&["term-one"], seed())?;
+    config.rounds = 3;
+    config.seconds = 3;
+    let (_, log) = run_expecting_pass(&config)?;
     let stops = log.matches(r#""msg":"stopped""#).count();
     ensure!(stops >= 3, "only {stops} clean stops:\n{log}");
     Ok(())

@@ -1,4 +1,4 @@
-//! Real processes that are killed, lose power or lose their disk under load.
+//! Tests of real processes under kills, power cuts, disk faults and partitions.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
@@ -9,47 +9,47 @@ mod power_cut;
 mod read_only;
 
 use anyhow::ensure;
-use holdfast_jepsen::cluster::{Conditions, Measures, run};
+use holdfast_jepsen::cluster::{RunConfig, Stats, run};
 
-/// A single member with so much load that a write is always under way when a fault strikes.
-fn one_member(faults: &[&str], seed: u64) -> anyhow::Result<Conditions> {
-    let mut conditions = Conditions::new(&holdfast_testkit::holdfast(), seed)?;
-    conditions.nodes = 1;
-    conditions.has_network = false;
-    conditions.faults = faults.iter().map(|&name| name.to_owned()).collect();
-    conditions.clients = 8;
-    conditions.rate = 2_000.0;
-    conditions.long_values = 50;
+/// Configures a single member with enough load that a write is always in flight when a fault is injected.
+fn single_member(faults: &[&str], seed: u64) -> anyhow::Result<RunConfig> {
+    let mut config = RunConfig::new(&holdfast_testkit::holdfast(), seed)?;
+    config.nodes = 1;
+    config.has_network = false;
+    config.faults = faults.iter().map(|&name| name.to_owned()).collect();
+    config.clients = 8;
+    config.rate = 2_000.0;
+    config.long_values = 50;
     // The machine may be busy with other tests.
-    conditions.converge_ms = 30_000;
-    Ok(conditions)
+    config.converge_ms = 30_000;
+    Ok(config)
 }
 
-/// Whether a test is left out because its faults cannot happen on this machine.
-fn is_skipped(conditions: &Conditions) -> bool {
-    let reason = conditions.impossible();
+/// Returns whether to skip a test because its faults are unsupported on this machine.
+fn is_skipped(config: &RunConfig) -> bool {
+    let reason = config.unsupported_reason();
     reason
         .inspect(|reason| holdfast_testkit::skip(reason))
         .is_some()
 }
 
-/// Makes a run that must pass. Returns its figures, and what the member logged.
-fn pass(conditions: &Conditions) -> anyhow::Result<(Measures, String)> {
-    let folder = tempfile::tempdir()?;
-    let verdict = run(conditions, folder.path(), None)?;
-    let log = std::fs::read_to_string(folder.path().join("n1/server.log"))?;
+/// Executes a run that must pass. Returns its statistics and the first member's log.
+fn run_expecting_pass(config: &RunConfig) -> anyhow::Result<(Stats, String)> {
+    let dir = tempfile::tempdir()?;
+    let verdict = run(config, dir.path(), None)?;
+    let log = std::fs::read_to_string(dir.path().join("n1/server.log"))?;
     ensure!(
         verdict.is_pass() && !log.contains("panicked"),
-        "SEED={}: {:#?} {:#?}\neverything about the run is in {}",
-        conditions.seed,
+        "SEED={}: {:#?} {:#?}\nthe run's artifacts are in {}",
+        config.seed,
         verdict.violations,
-        verdict.lacking,
-        folder.keep().display()
+        verdict.coverage_gaps,
+        dir.keep().display()
     );
-    let measures = verdict.measures;
+    let stats = verdict.stats;
     eprintln!(
-        "SEED={}: {:?}, {} acknowledged writes, {} revisions, {} operations without an answer; 0 lost",
-        conditions.seed, measures.faults, measures.writes, measures.revisions, measures.indefinite
+        "SEED={}: {:?}, {} acknowledged writes, {} revisions, {} indeterminate operations; 0 lost",
+        config.seed, stats.faults, stats.writes, stats.revisions, stats.indeterminate
     );
-    Ok((measures, log))
+    Ok((stats, log))
 }

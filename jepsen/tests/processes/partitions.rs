@@ -1,20 +1,20 @@
-//! A leader that is only partly cut off is replaced, so that writes through the other members go on.
+//! A partially partitioned leader is replaced, so that writes through the other members continue.
 
-use holdfast_jepsen::cluster::Conditions;
+use holdfast_jepsen::cluster::RunConfig;
 
-use crate::{is_skipped, pass};
+use crate::{is_skipped, run_expecting_pass};
 
 fn survives(fault: &str) -> anyhow::Result<()> {
-    let mut conditions = Conditions::new(&holdfast_testkit::holdfast(), holdfast_testkit::seed())?;
-    conditions.faults = vec![fault.to_owned()];
-    conditions.seconds = 5;
-    conditions.rate = 100.0;
+    let mut config = RunConfig::new(&holdfast_testkit::holdfast(), holdfast_testkit::seed())?;
+    config.faults = vec![fault.to_owned()];
+    config.seconds = 5;
+    config.rate = 100.0;
     // The machine may be busy with other tests.
-    conditions.converge_ms = 30_000;
-    if is_skipped(&conditions) {
+    config.converge_ms = 30_000;
+    if is_skipped(&config) {
         return Ok(());
     }
-    pass(&conditions).map(drop)
+    run_expecting_pass(&config).map(drop)
 }
 
 #[test]

@@ -1,6 +1,6 @@
-//! Power cuts at random moments under load, on a real ext4: nothing acknowledged is lost, nothing is made up.
+//! Power cuts at random times under load, on a real ext4, must not lose acknowledged writes or invent any.
 //!
-//! `SEED` replays the choices (not the machine's timing), `RUNS` sets how many runs there are. It needs root to mount.
+//! `SEED` replays the random choices (but not the machine's timing), and `RUNS` sets the number of runs. Requires root.
 
 use std::collections::BTreeSet;
 
@@ -8,9 +8,9 @@ use anyhow::ensure;
 use holdfast_jepsen::cluster::run;
 use holdfast_testkit::{from_env, seed, seeds};
 
-use super::{is_skipped, one_member, pass};
+use super::{is_skipped, run_expecting_pass, single_member};
 
-/// Four cuts that take what was not synced, and one after which everything is on the disk.
+/// Four cuts that lose unsynced data, and one that flushes everything first.
 const ROUND: [&str; 5] = [
     "power-one",
     "power-one",
@@ -23,23 +23,23 @@ const ROUNDS: u32 = 6;
 #[test]
 fn no_acknowledged_write_is_lost_by_a_power_cut() -> anyhow::Result<()> {
     for seed in seeds(from_env("RUNS").unwrap_or(1)) {
-        let mut conditions = one_member(&ROUND, seed)?;
-        if is_skipped(&conditions) {
+        let mut config = single_member(&ROUND, seed)?;
+        if is_skipped(&config) {
             return Ok(());
         }
-        conditions.rounds = ROUNDS;
-        conditions.seconds = 10;
-        // With the least memory the state is flushed every few MiB, so that cuts also meet flushes and compactions.
-        conditions.flags = vec!["--memory-budget=64MiB".to_owned()];
-        conditions.long_values = 500;
-        conditions.rate = 1_000.0;
-        let (measures, log) = pass(&conditions)?;
+        config.rounds = ROUNDS;
+        config.seconds = 10;
+        // The minimum budget flushes the state every few MiB, so that cuts also hit flushes and compactions.
+        config.flags = vec!["--memory-budget=64MiB".to_owned()];
+        config.long_values = 500;
+        config.rate = 1_000.0;
+        let (stats, log) = run_expecting_pass(&config)?;
         ensure!(
-            measures.interrupted >= 24,
-            "only {} cuts met a write",
-            measures.interrupted
+            stats.interrupted >= 24,
+            "only {} cuts interrupted a write",
+            stats.interrupted
         );
-        // How much of the state was on the disk at each start. It grows with each flush.
+        // The flushed index at each start. It grows with each flush.
         let starts = log
             .lines()
             .filter(|line| line.contains("opened the database"));
@@ -51,20 +51,20 @@ fn no_acknowledged_write_is_lost_by_a_power_cut() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The control: on a disk whose syncs do nothing, the same cut loses acknowledged writes, and the check says so.
+/// Negative control: with fake syncs, the same cut loses acknowledged writes, and the checker reports that.
 #[test]
 fn the_check_catches_a_disk_that_does_not_sync() -> anyhow::Result<()> {
-    let mut conditions = one_member(&["power-lie"], seed())?;
-    if is_skipped(&conditions) {
+    let mut config = single_member(&["power-lie"], seed())?;
+    if is_skipped(&config) {
         return Ok(());
     }
-    conditions.seconds = 5;
-    let folder = tempfile::tempdir()?;
-    let verdict = run(&conditions, folder.path(), None)?;
+    config.seconds = 5;
+    let dir = tempfile::tempdir()?;
+    let verdict = run(&config, dir.path(), None)?;
     ensure!(
-        !verdict.broken.is_empty(),
+        !verdict.violation_counts.is_empty(),
         "nothing was lost, so the cuts prove nothing: {verdict:#?}"
     );
-    eprintln!("found out by {:?}", verdict.broken);
+    eprintln!("detected by {:?}", verdict.violation_counts);
     Ok(())
 }

@@ -1,26 +1,29 @@
-//! A file system that becomes read-only under load, and is mounted so at the next start: the server ends with a message
-//! and loses nothing.
+//! A file system becomes read-only under load, and is still read-only at the next start. The server must exit with an
+//! error and lose no data.
 //!
-//! Needs root for the mount.
+//! Requires root.
 
 use anyhow::ensure;
 use holdfast_testkit::seed;
 
-use super::{is_skipped, one_member, pass};
+use super::{is_skipped, run_expecting_pass, single_member};
 
 #[test]
 fn a_node_on_a_read_only_mount_reports_it_and_loses_no_data() -> anyhow::Result<()> {
-    let mut conditions = one_member(&["disk-read-only"], seed())?;
-    if is_skipped(&conditions) {
+    let mut config = single_member(&["disk-read-only"], seed())?;
+    if is_skipped(&config) {
         return Ok(());
     }
-    conditions.seconds = 4;
-    let (_, log) = pass(&conditions)?;
+    config.seconds = 4;
+    let (_, log) = run_expecting_pass(&config)?;
     for text in [
         "the node stops: it cannot keep its promises any more",
         "mounted read-only; mount it writable, or choose another folder",
     ] {
-        ensure!(log.contains(text), "it did not say `{text}`:\n{log}");
+        ensure!(
+            log.contains(text),
+            "the log does not contain `{text}`:\n{log}"
+        );
     }
     Ok(())
 }

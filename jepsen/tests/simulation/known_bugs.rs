@@ -1,12 +1,12 @@
-//! The bugs that etcd's robustness suite keeps reproducible, each as a test of what is promised instead.
+//! Regression tests for the etcd bugs that etcd's robustness suite reproduces.
 //!
-//! The names are those of the table in `docs/jepsen.md`, which tells what happened in etcd. Each is the shortest run
-//! that would show the bug here: the state machine alone, or a simulated node or cluster with seeds that meet it.
-//! The watch bugs are in `server/tests/watch/known_bugs.rs`.
+//! The table in `docs/jepsen.md` describes each bug. Each test is the smallest run that would expose it here: the state
+//! machine alone, or a simulated node or cluster with seeds that cover it. The watch bugs are in
+//! `server/tests/watch/known_bugs.rs`.
 
 use std::sync::Arc;
 
-use holdfast_jepsen::{many_nodes, one_node};
+use holdfast_jepsen::{multi_node, single_node};
 use holdfast_proto::command::auth_change::Change;
 use holdfast_proto::command::command::Op;
 use holdfast_proto::command::{AuthChange, Batch, Command};
@@ -18,54 +18,62 @@ use holdfast_proto::etcd::etcdserverpb::{
 };
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::{
-    Answered, BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Machine, Payload, StateEngine, Sweep,
+    BATCH_FORMAT, CommandResult, Entry, FEATURE_LEVEL, GarbageCollector, LogId, Payload,
+    StateEngine, StateMachine,
 };
 use prost::Message;
 
-/// A node alone, crashed at any step under these seeds.
-fn crash(seeds: std::ops::Range<u64>) -> one_node::Coverage {
-    let mut met = one_node::Coverage::default();
+/// Runs the single-node crash simulation with these seeds.
+fn crash(seeds: std::ops::Range<u64>) -> single_node::Coverage {
+    let mut coverage = single_node::Coverage::default();
     for seed in seeds {
-        let plan = one_node::Plan {
+        let plan = single_node::Plan {
             seed,
             crashes: 12,
             mutant: None,
         };
-        let report = one_node::run(plan).unwrap_or_else(|violation| {
+        let report = single_node::run(plan).unwrap_or_else(|violation| {
             panic!("SEED={seed}: {violation}");
         });
-        met = met.plus(report.coverage);
+        coverage = coverage.plus(report.coverage);
     }
-    met
+    coverage
 }
 
-/// #13766, #14685: after a crash at high load members stood at different revisions.
+/// #13766, #14685: members had different revisions after a crash under high load.
 #[test]
 fn apply_batch_atomicity() {
-    let met = crash(0..12);
+    let coverage = crash(0..12);
     // The data and the applied index agreed after each crash, wherever the power failed.
-    assert!(met.power_cuts > 0 && met.replays > 0, "{met:?}");
+    assert!(
+        coverage.power_cuts > 0 && coverage.replays > 0,
+        "{coverage:?}"
+    );
 }
 
 /// #14370: a single node acknowledged a write before it was on disk, and a crash lost it.
 #[test]
 fn ack_after_fsync_1node() {
-    let met = crash(100..112);
-    assert!(met.power_losses > 0 && met.failed_syncs > 0, "{met:?}");
-    // The control: with syncs that do nothing the same runs do lose writes.
-    let lies = one_node::Plan {
+    let coverage = crash(100..112);
+    assert!(
+        coverage.power_losses > 0 && coverage.failed_syncs > 0,
+        "{coverage:?}"
+    );
+    // Negative control: with fake syncs, the same runs do lose writes.
+    let no_sync = single_node::Plan {
         seed: 100,
         crashes: 12,
-        mutant: Some(one_node::Mutant::SyncsNothing),
+        mutant: Some(single_node::Mutant::SyncsNothing),
     };
-    let found = (100..112).any(|seed| one_node::run(one_node::Plan { seed, ..lies }).is_err());
-    assert!(found, "nobody notices a disk that lies");
+    let found =
+        (100..112).any(|seed| single_node::run(single_node::Plan { seed, ..no_sync }).is_err());
+    assert!(found, "fake syncs were not detected");
 }
 
-/// The state machine by itself.
+/// The state machine in isolation.
 struct Store {
     engine: Arc<MemoryEngine>,
-    machine: Machine,
+    machine: StateMachine,
     index: u64,
 }
 
@@ -80,14 +88,14 @@ impl Store {
         }
     }
 
-    fn apply(&mut self, op: Op) -> Answered {
+    fn apply(&mut self, op: Op) -> CommandResult {
         self.command(Command {
             op: Some(op),
             ..Command::default()
         })
     }
 
-    fn command(&mut self, command: Command) -> Answered {
+    fn command(&mut self, command: Command) -> CommandResult {
         self.index += 1;
         let batch = Batch {
             format: BATCH_FORMAT,
@@ -102,7 +110,7 @@ impl Store {
             },
             payload: Payload::Commands(batch.encode_to_vec().into()),
         };
-        self.machine.apply(&[entry]).unwrap().answers.remove(0)
+        self.machine.apply(&[entry]).unwrap().results.remove(0)
     }
 
     fn put(&mut self, key: &'static str) {
@@ -131,14 +139,14 @@ impl Store {
     }
 }
 
-fn open(engine: &Arc<MemoryEngine>) -> Machine {
-    Machine::open(engine.clone(), holdfast_state::Options::default()).unwrap()
+fn open(engine: &Arc<MemoryEngine>) -> StateMachine {
+    StateMachine::open(engine.clone(), holdfast_state::Options::default()).unwrap()
 }
 
-/// #17780: a crash in a compaction that removed the newest revision took the revision back.
+/// #17780: the revision decreased after a crash during a compaction that removed the latest revision.
 #[test]
 fn compact_crash_revision() {
-    // A compaction removes in steps. Crash after each number of steps, with and without a flush before.
+    // Compacted revisions are collected in steps. Crash after each number of steps, with and without a flush.
     for steps in 0..6 {
         for is_flushed in [false, true] {
             let mut store = Store::new();
@@ -151,7 +159,7 @@ fn compact_crash_revision() {
             let revision = store.revision();
             store.compact(revision);
             store.engine.flush().unwrap();
-            let mut sweep = Sweep::new(store.machine.reader());
+            let mut sweep = GarbageCollector::new(store.machine.reader());
             sweep.raise_horizon().unwrap();
             for _ in 0..steps {
                 sweep.step(1).unwrap();
@@ -167,7 +175,7 @@ fn compact_crash_revision() {
     }
 }
 
-/// #14571: a member that restarted after authentication was turned on judged commands by other rights than the rest.
+/// #14571: a member that restarted after authentication was enabled applied different permissions than the others.
 #[test]
 fn auth_in_log_order() {
     let user = |name: &'static str| {
@@ -198,26 +206,26 @@ fn auth_in_log_order() {
         ..Command::default()
     });
     let commands: Vec<Command> = changes.into_iter().chain(puts).collect();
-    let answers = |restarts_at: usize| {
+    let responses = |restarts_at: usize| {
         let mut store = Store::new();
-        let mut answers = Vec::new();
-        for (place, command) in commands.iter().enumerate() {
-            if place == restarts_at {
+        let mut responses = Vec::new();
+        for (index, command) in commands.iter().enumerate() {
+            if index == restarts_at {
                 store.engine.flush().unwrap();
                 store.machine = open(&store.engine);
             }
-            answers.push(store.command(command.clone()).outcome);
+            responses.push(store.command(command.clone()).result);
         }
-        (answers, store.revision())
+        (responses, store.revision())
     };
-    let expected = answers(usize::MAX);
+    let expected = responses(usize::MAX);
     assert_eq!(expected.1, 2, "only root may write");
-    for place in 0..commands.len() {
-        assert_eq!(answers(place), expected, "restarted before {place}");
+    for index in 0..commands.len() {
+        assert_eq!(responses(index), expected, "restarted before {index}");
     }
 }
 
-/// #18667: a transaction that read a compacted revision was done on members that had removed it, and on others not.
+/// #18667: a transaction that read a compacted revision was applied on some members and not on others.
 #[test]
 fn txn_compacted_deterministic() {
     let read_and_write = |revision| {
@@ -240,7 +248,7 @@ fn txn_compacted_deterministic() {
     };
     for revision in 1..6 {
         let mut members = [Store::new(), Store::new()];
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         for (nth, store) in members.iter_mut().enumerate() {
             for _ in 0..4 {
                 store.put("a");
@@ -248,18 +256,18 @@ fn txn_compacted_deterministic() {
             store.compact(4);
             if nth == 1 {
                 store.engine.flush().unwrap();
-                let mut sweep = Sweep::new(store.machine.reader());
+                let mut sweep = GarbageCollector::new(store.machine.reader());
                 sweep.raise_horizon().unwrap();
                 while !sweep.step(1).unwrap().is_done {}
             }
-            let answer = store.apply(read_and_write(revision));
-            answers.push((format!("{:?}", answer.outcome), store.revision()));
+            let response = store.apply(read_and_write(revision));
+            responses.push((format!("{:?}", response.result), store.revision()));
         }
-        assert_eq!(answers[0], answers[1], "at revision {revision}");
+        assert_eq!(responses[0], responses[1], "at revision {revision}");
     }
 }
 
-/// #20271: a read met a page that a write had just freed, and the process ended.
+/// #20271: a read accessed a page that a write had just freed, and the process crashed.
 #[test]
 fn storage_panic_scan() {
     let mut store = Store::new();
@@ -294,7 +302,7 @@ fn storage_panic_scan() {
             let revision = store.revision();
             store.compact(revision);
             store.engine.flush().unwrap();
-            let mut sweep = Sweep::new(store.machine.reader());
+            let mut sweep = GarbageCollector::new(store.machine.reader());
             sweep.raise_horizon().unwrap();
             while !sweep.step(10).unwrap().is_done {}
             store.engine.compact(&mut |_| true);
@@ -302,17 +310,17 @@ fn storage_panic_scan() {
     });
 }
 
-/// #20418: a linearizable read was answered by an index that had been asked for before the leader changed.
+/// #20418: a linearizable read used a read index that was requested before a leader change.
 #[test]
 fn readindex_unique_per_attempt() {
     let mut pauses = 0;
     let mut terms = 0;
     for seed in 0..3 {
-        let plan = many_nodes::Plan {
+        let plan = multi_node::Plan {
             seed,
-            is_told: false,
+            verbose: false,
         };
-        let report = many_nodes::run(plan).unwrap_or_else(|violation| {
+        let report = multi_node::run(plan).unwrap_or_else(|violation| {
             panic!("SEED={seed}: {violation}");
         });
         pauses += report.coverage.pauses;

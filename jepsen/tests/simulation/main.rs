@@ -1,12 +1,12 @@
-//! Nodes and clusters in one thread, with a simulated clock, disk and network: a run is a function of its seed.
+//! Deterministic simulation tests, with a simulated clock, disk and network. A run is a function of its seed.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
+mod data_loss;
 mod known_bugs;
-mod many_nodes;
-mod old_folders;
-mod one_node;
+mod multi_node;
 mod runtime;
+mod single_node;
 
-// The server's allocator: with the system's, simulations are slower.
+// Use the server's allocator, because simulations are slower with the system allocator.
 use mimalloc as _;

@@ -1,4 +1,4 @@
-//! The simulated runtime keeps openraft's contract and its own: a run is a function of its seed.
+//! The simulated runtime satisfies openraft's contract, and is deterministic.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use rand::RngExt;
 
 type Channel = <Simulation as AsyncRuntime>::Mpsc;
 
-/// Producers with random pauses into a small channel; answers the order of arrival.
+/// Runs producers with random delays on a small channel. Returns the trace and the order of arrival.
 fn busy_run(seed: u64) -> (Trace, Vec<u32>) {
     let simulation = Simulation::with_seed(seed);
     let arrived = simulation.block_on(async {
@@ -38,7 +38,7 @@ fn busy_run(seed: u64) -> (Trace, Vec<u32>) {
     (simulation.trace(), arrived)
 }
 
-/// A sleep counted from its first poll, so that it can be made outside the simulation.
+/// Sleeps from the first poll, so that the future can be created outside the simulation.
 async fn sleep_for(pause: Duration) {
     Simulation::sleep(pause).await;
 }
@@ -71,7 +71,7 @@ fn a_named_event_shows_in_the_trace() {
 }
 
 #[test]
-fn timers_end_in_the_order_of_their_deadlines() {
+fn timers_fire_in_deadline_order() {
     let simulation = Simulation::with_seed(3);
     let ended = Arc::new(Mutex::new(Vec::new()));
     simulation.block_on(async {
@@ -107,7 +107,7 @@ fn a_run_stops_before_later_timers_and_reports_when_no_timer_is_left() {
     let ended = simulation.spawn_in(Group(1), sleep_for(Duration::from_millis(10)));
     assert_eq!(simulation.run_for(Duration::from_millis(5)), Step::Waited);
     assert_eq!(simulation.tasks(), 1);
-    assert_eq!(simulation.run_for(Duration::from_secs(1)), Step::Quiet);
+    assert_eq!(simulation.run_for(Duration::from_secs(1)), Step::Idle);
     assert_eq!(simulation.tasks(), 0);
     assert_eq!(simulation.block_on(ended), Ok(()));
 }
@@ -170,14 +170,14 @@ fn a_waiting_task_notices_a_condition_without_a_wake_up() {
         Simulation::until(move || !test.lock().is_empty()).await;
         seen.lock().pop()
     });
-    assert_eq!(simulation.run_for(Duration::from_secs(1)), Step::Quiet);
+    assert_eq!(simulation.run_for(Duration::from_secs(1)), Step::Idle);
     queue.lock().push(7);
     assert_eq!(simulation.block_on(worker), Ok(Some(7)));
 }
 
 #[test]
 #[should_panic(expected = "the simulation is stuck")]
-fn a_wait_that_can_never_end_is_reported() {
+fn deadlock_is_reported() {
     let simulation = Simulation::with_seed(8);
     simulation.block_on(std::future::pending::<()>());
 }

@@ -509,8 +509,8 @@ mod tests {
 
     #[test]
     fn an_error_is_printed_with_its_causes() {
-        let error = holdfast_state::wal::LogError::Io {
-            doing: "read",
+        let error = holdfast_state::wal::WalError::Io {
+            operation: "read",
             file: "wal/1.log".to_owned(),
             source: io::ErrorKind::PermissionDenied.into(),
         };

@@ -1,7 +1,7 @@
 //! Turns errors of the node and the store into Kubernetes' errors. This is the only place that does.
 
 use holdfast_machinery::meta::status::{Reason, Status};
-use holdfast_state::Refusal;
+use holdfast_state::RequestError;
 use holdfast_store::types::CallError;
 
 /// The error for a read without an answer. A read can simply be tried again.
@@ -54,13 +54,13 @@ pub(crate) fn of_call(error: CallError) -> Status {
 }
 
 /// Why the store refused a read.
-pub(crate) fn of_refusal(refusal: &Refusal) -> Status {
+pub(crate) fn of_refusal(refusal: &RequestError) -> Status {
     match refusal {
-        Refusal::Compacted {
+        RequestError::Compacted {
             requested,
             compacted,
         } => too_old(*requested, *compacted),
-        Refusal::FutureRevision { requested, current } => too_large(*requested, *current),
+        RequestError::FutureRevision { requested, current } => too_large(*requested, *current),
         other => Status::new(Reason::InternalError, other.to_string()),
     }
 }

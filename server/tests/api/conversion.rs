@@ -1,4 +1,4 @@
-//! Custom objects whose versions are converted by a webhook.
+//! Conversion webhooks for custom resources.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -7,45 +7,44 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-use super::shared::Api;
-use super::wire::{MERGE, delete, get, patch, post, put};
-use crate::hook::Hook;
+use super::harness::Api;
+use super::http_client::{MERGE, delete, get, patch, post, put};
+use crate::json_server::JsonServer;
 
-const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
-const DEFINITION: &str =
-    "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/doors.example.com";
+const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+const CRD: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/doors.example.com";
 const V1: &str = "/apis/example.com/v1/namespaces/default/doors";
 const V2: &str = "/apis/example.com/v2/namespaces/default/doors";
 
-/// How a webhook behaves.
+/// How the webhook behaves.
 #[derive(Clone, Copy)]
-enum Mood {
-    Honest,
-    /// It returns no objects.
-    Forgets,
-    /// It gives objects another name.
-    Renames,
+enum Behavior {
+    Correct,
+    /// Returns no objects.
+    DropsObjects,
+    /// Changes the names of the objects.
+    RenamesObjects,
 }
 
-/// What the service of a webhook shares with the test.
+/// State shared between the webhook's handler and the test.
 struct State {
-    mood: Mutex<Mood>,
+    behavior: Mutex<Behavior>,
     requests: AtomicUsize,
 }
 
 impl State {
-    fn answer(&self, review: &Value) -> Value {
+    fn handle(&self, review: &Value) -> Value {
         self.requests.fetch_add(1, Ordering::Relaxed);
         let request = &review["request"];
-        let wanted = request["desiredAPIVersion"].as_str().unwrap();
+        let desired = request["desiredAPIVersion"].as_str().unwrap();
         let mut objects = request["objects"].as_array().unwrap().clone();
         for object in &mut objects {
-            convert(object, wanted);
+            convert(object, desired);
         }
-        match *self.mood.lock().unwrap() {
-            Mood::Honest => {}
-            Mood::Forgets => objects.clear(),
-            Mood::Renames => {
+        match *self.behavior.lock().unwrap() {
+            Behavior::Correct => {}
+            Behavior::DropsObjects => objects.clear(),
+            Behavior::RenamesObjects => {
                 for object in &mut objects {
                     object["metadata"]["name"] = json!("z");
                 }
@@ -58,14 +57,14 @@ impl State {
     }
 }
 
-/// The colour of a door is its `color` in version 1, and its `colour` in version 2.
-fn convert(object: &mut Value, wanted: &str) {
-    let (from, to) = match wanted {
+/// Converts a door. The field is spelled `color` in v1 and `colour` in v2.
+fn convert(object: &mut Value, desired: &str) {
+    let (from, to) = match desired {
         "example.com/v1" => ("colour", "color"),
         _ => ("color", "colour"),
     };
-    assert_ne!(object["apiVersion"], wanted, "it needs no conversion");
-    object["apiVersion"] = json!(wanted);
+    assert_ne!(object["apiVersion"], desired, "unnecessary conversion");
+    object["apiVersion"] = json!(desired);
     if let Some(spec) = object.get_mut("spec").and_then(Value::as_object_mut)
         && let Some(colour) = spec.remove(from)
     {
@@ -73,29 +72,29 @@ fn convert(object: &mut Value, wanted: &str) {
     }
 }
 
-/// A webhook that runs.
+/// A running conversion webhook.
 struct Webhook {
-    hook: Hook,
+    hook: JsonServer,
     state: Arc<State>,
 }
 
 impl Webhook {
     fn start() -> Self {
         let state = Arc::new(State {
-            mood: Mutex::new(Mood::Honest),
+            behavior: Mutex::new(Behavior::Correct),
             requests: AtomicUsize::new(0),
         });
         let shared = state.clone();
-        let hook = Hook::start(move |_, path, review| {
+        let hook = JsonServer::start(move |_, path, review| {
             assert_eq!(path, "/convert?timeout=30s");
-            shared.answer(review)
+            shared.handle(review)
         });
         Self { hook, state }
     }
 
-    /// The definition of doors, which are stored in version 1.
-    fn definition(&self) -> Value {
-        let certificate = self.hook.authority();
+    /// Returns the Door CRD, with v1 as the storage version.
+    fn crd(&self) -> Value {
+        let certificate = self.hook.ca_pem();
         let version = |name: &str, colour: &str| {
             let mut fields = json!({ "size": { "type": "integer" } });
             fields[colour] = json!({ "type": "string" });
@@ -128,8 +127,8 @@ impl Webhook {
         self.state.requests.load(Ordering::Relaxed)
     }
 
-    fn behave(&self, mood: Mood) {
-        *self.state.mood.lock().unwrap() = mood;
+    fn set_behavior(&self, behavior: Behavior) {
+        *self.state.behavior.lock().unwrap() = behavior;
     }
 }
 
@@ -141,16 +140,16 @@ fn door(version: &str, name: &str, field: &str, colour: &str) -> Value {
     door
 }
 
-/// A node that serves doors, with a red one in version 1.
+/// Starts a node with the Door CRD and one red v1 door.
 fn start(webhook: &Webhook) -> Api {
     let api = Api::start();
-    api.create(DEFINITIONS, &webhook.definition());
+    api.create(CRDS, &webhook.crd());
     api.wait_for(V1);
     api.create(V1, &door("v1", "a", "color", "red"));
     api
 }
 
-/// Versions and specs of all doors, as they are stored.
+/// Returns the stored version and spec of every door.
 fn stored(api: &Api) -> Vec<(Value, Value)> {
     let found = api.stored("/registry/example.com/doors/").into_iter();
     let found = found.map(|(_, value)| {
@@ -161,7 +160,7 @@ fn stored(api: &Api) -> Vec<(Value, Value)> {
 }
 
 #[test]
-fn a_webhook_converts_objects_between_the_stored_version_and_the_one_that_a_client_uses() {
+fn webhook_converts_between_the_storage_and_requested_versions() {
     let webhook = Webhook::start();
     let api = start(&webhook);
     let first = api.read(&format!("{V1}/a"));
@@ -171,8 +170,8 @@ fn a_webhook_converts_objects_between_the_stored_version_and_the_one_that_a_clie
     assert_eq!(read["apiVersion"], "example.com/v2");
     assert_eq!(read["spec"], json!({ "colour": "red" }));
     assert_eq!(read["metadata"], first["metadata"]);
-    let made = api.create(V2, &door("v2", "b", "colour", "blue"));
-    assert_eq!(made["spec"], json!({ "colour": "blue" }));
+    let created = api.create(V2, &door("v2", "b", "colour", "blue"));
+    assert_eq!(created["spec"], json!({ "colour": "blue" }));
     assert_eq!(
         stored(&api),
         [
@@ -195,17 +194,20 @@ fn a_webhook_converts_objects_between_the_stored_version_and_the_one_that_a_clie
     let mut watch = api.watch(format!(
         "{V2}?watch=true&timeoutSeconds=60&resourceVersion={version}"
     ));
-    for (what, name, colour) in [
+    for (event_type, name, colour) in [
         ("ADDED", "b", "blue"),
         ("MODIFIED", "a", "green"),
         ("DELETED", "b", "blue"),
     ] {
         let event = watch.next().unwrap().unwrap();
-        assert_eq!((event.what.as_str(), event.name()), (what, name));
+        assert_eq!(
+            (event.event_type.as_str(), event.name()),
+            (event_type, name)
+        );
         assert_eq!(event.object["apiVersion"], "example.com/v2");
         assert_eq!(event.object["spec"], json!({ "colour": colour }));
     }
-    // From here on, the watch shares a feed with others.
+    // From here on, the watch is served by the shared cacher.
     let scale = patch(MERGE, format!("{V2}/a/scale"), r#"{"spec":{"replicas":3}}"#);
     assert_eq!(api.send(&scale).ok(200)["spec"]["replicas"], 3);
     let event = watch.next().unwrap().unwrap();
@@ -216,24 +218,24 @@ fn a_webhook_converts_objects_between_the_stored_version_and_the_one_that_a_clie
 }
 
 #[test]
-fn objects_of_the_former_stored_version_are_converted_when_they_are_read_and_written() {
+fn objects_in_an_old_storage_version_are_converted_on_read_and_write() {
     let webhook = Webhook::start();
     let api = start(&webhook);
-    let mut definition = api.read(DEFINITION);
-    definition["spec"]["versions"][0]["storage"] = json!(false);
-    definition["spec"]["versions"][1]["storage"] = json!(true);
-    api.send(&put(DEFINITION, &definition)).ok(200);
+    let mut crd = api.read(CRD);
+    crd["spec"]["versions"][0]["storage"] = json!(false);
+    crd["spec"]["versions"][1]["storage"] = json!(true);
+    api.send(&put(CRD, &crd)).ok(200);
     let same = api.read(&format!("{V2}/a"));
     assert_eq!(same["spec"], json!({ "colour": "red" }));
-    let renewed = [(json!("example.com/v2"), json!({ "colour": "red" }))];
-    assert_ne!(stored(&api), renewed);
-    // A write that changes nothing is enough to store it in the new version.
+    let migrated = [(json!("example.com/v2"), json!({ "colour": "red" }))];
+    assert_ne!(stored(&api), migrated);
+    // A no-op write is enough to migrate it to the new storage version.
     api.send(&put(format!("{V2}/a"), &same)).ok(200);
-    assert_eq!(stored(&api), renewed);
+    assert_eq!(stored(&api), migrated);
     let label = r#"{"metadata":{"labels":{"is":"new"}}}"#;
     let changed = api.send(&patch(MERGE, format!("{V1}/a"), label)).ok(200);
     assert_eq!(changed["spec"], json!({ "color": "red" }));
-    assert_eq!(stored(&api), renewed);
+    assert_eq!(stored(&api), migrated);
     for (path, field) in [(V1, "color"), (V2, "colour")] {
         let list = api.read(&format!("{path}?labelSelector=is%3Dnew"));
         assert_eq!(list["items"][0]["spec"][field], "red");
@@ -241,60 +243,61 @@ fn objects_of_the_former_stored_version_are_converted_when_they_are_read_and_wri
 }
 
 #[test]
-fn without_its_webhook_a_kind_is_only_served_as_it_is_stored() {
+fn only_the_storage_version_is_served_while_the_webhook_is_down() {
     let webhook = Webhook::start();
     let api = start(&webhook);
-    // A connection that is kept must not hide that the webhook is gone.
+    // A pooled connection must not hide that the webhook is down.
     api.read(&format!("{V2}/a"));
     let port = webhook.hook.url.rsplit_once(':').unwrap().1.to_owned();
     drop(webhook);
-    let refusal = |version: &str| {
+    let error_for = |version: &str| {
         format!(
             "conversion webhook for example.com/{version}, Kind=Door failed: Post \
              \"https://127.0.0.1:{port}/convert?timeout=30s\": dial tcp 127.0.0.1:{port}: connect: connection refused"
         )
     };
-    api.wait(&format!("{V2}/a"), |answer| {
-        answer.status == 500 && answer.text().contains("connection refused")
+    api.wait(&format!("{V2}/a"), |handle| {
+        handle.status == 500 && handle.text().contains("connection refused")
     });
     for path in [format!("{V2}/a"), V2.to_owned()] {
-        api.send(&get(path)).refuses(500, "", &refusal("v1"));
+        api.send(&get(path)).assert_error(500, "", &error_for("v1"));
     }
     let new = door("v2", "b", "colour", "blue");
-    api.send(&post(V2, &new)).refuses(500, "", &refusal("v2"));
+    api.send(&post(V2, &new))
+        .assert_error(500, "", &error_for("v2"));
     api.create(V1, &door("v1", "c", "color", "blue"));
     assert_eq!(stored(&api).len(), 2);
-    // The server can still delete everything itself.
-    api.send(&delete(DEFINITION)).ok(200);
-    api.wait_until_gone(DEFINITION);
+    // Deleting the CRD still deletes all its objects.
+    api.send(&delete(CRD)).ok(200);
+    api.wait_until_gone(CRD);
     assert!(stored(&api).is_empty());
 }
 
 #[test]
-fn a_webhook_that_returns_something_else_is_not_believed() {
+fn invalid_webhook_responses_are_rejected() {
     let webhook = Webhook::start();
     let api = start(&webhook);
-    let about = "conversion webhook for example.com/v1, Kind=Door returned";
+    let prefix = "conversion webhook for example.com/v1, Kind=Door returned";
     let new = door("v2", "b", "colour", "blue");
-    for (mood, why) in [
-        (Mood::Forgets, "0 objects, expected 1"),
+    for (behavior, message) in [
+        (Behavior::DropsObjects, "0 objects, expected 1"),
         (
-            Mood::Renames,
+            Behavior::RenamesObjects,
             "invalid object: must have the same name: a != z",
         ),
     ] {
-        webhook.behave(mood);
+        webhook.set_behavior(behavior);
         api.send(&get(format!("{V2}/a")))
-            .refuses(500, "", &format!("{about} {why}"));
+            .assert_error(500, "", &format!("{prefix} {message}"));
         assert_eq!(api.send(&post(V2, &new)).status, 500);
         assert_eq!(stored(&api).len(), 1);
     }
-    webhook.behave(Mood::Honest);
+    webhook.set_behavior(Behavior::Correct);
     api.create(V2, &new);
 }
 
 #[test]
-fn an_owner_keeps_a_field_that_has_another_name_in_another_version() {
+fn field_ownership_follows_a_field_that_is_renamed_between_versions() {
     let webhook = Webhook::start();
     let api = start(&webhook);
     let apply = |options: &str, door: &Value| {
@@ -305,7 +308,7 @@ fn an_owner_keeps_a_field_that_has_another_name_in_another_version() {
         ))
     };
     let mut blue = door("v2", "a", "colour", "blue");
-    apply("", &blue).refuses_with(409, "Conflict", "using example.com/v1: .spec.color");
+    apply("", &blue).assert_error_contains(409, "Conflict", "using example.com/v1: .spec.color");
     apply("&force=true", &blue).ok(200);
     assert_eq!(stored(&api)[0].1, json!({ "color": "blue" }));
     blue["spec"] = json!({ "size": 1 });

@@ -1,5 +1,5 @@
-//! Very many bodies that are almost good ones, through everything that a body goes through on its way into the store:
-//! nothing panics, and what passes can be read again, is whole, and is what it was when it goes round once more.
+//! Fuzzes the whole write path (decoding, defaulting, validation, encoding) with nearly valid bodies. Nothing may
+//! panic, and every accepted object must round-trip unchanged.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -13,9 +13,9 @@ use holdfast_machinery::serializer::encode::protobuf::{Typed, Writer};
 use holdfast_machinery::{printers, validation};
 
 use crate::manifests::Manifest;
-use crate::mutate::{self, FORMATS, Format, Random, mutated};
+use crate::mutate::{self, FORMATS, Format, Rng, mutated};
 
-/// Bodies a run, if BODIES does not say another number.
+/// Number of bodies per run. The `BODIES` environment variable overrides it.
 const BODIES: usize = 20_000;
 
 fn media(format: Format) -> Media {
@@ -26,7 +26,7 @@ fn media(format: Format) -> Media {
     }
 }
 
-/// What a server writes into a new object before its rules are looked at.
+/// Sets the fields that the server fills in before it validates a new object.
 fn prepare(manifest: &Manifest, object: &mut Value) {
     if !object["metadata"].is_object() {
         object["metadata"] = json!({});
@@ -40,7 +40,7 @@ fn prepare(manifest: &Manifest, object: &mut Value) {
     object["metadata"]["creationTimestamp"] = json!("2026-01-02T03:04:05Z");
 }
 
-/// The value without fields that are empty, false or zero: protobuf does not always have them.
+/// Removes empty, false and zero fields, which protobuf may omit.
 fn without_zeros(value: Value) -> Value {
     let is_zero = |value: &Value| {
         matches!(value, Value::Null | Value::Bool(false))
@@ -56,14 +56,14 @@ fn without_zeros(value: Value) -> Value {
             Value::Object(fields.filter(|(_, value)| !is_zero(value)).collect())
         }
         Value::Array(items) => items.into_iter().map(without_zeros).collect(),
-        // A whole number may be written with a point.
+        // An integer may be written as a float.
         Value::Number(number) => json!(number.as_f64()),
         value => value,
     }
 }
 
-/// Whether a body passes.
-fn passes(manifest: &Manifest, format: Format, body: &[u8]) -> bool {
+/// Returns whether a body is accepted, and checks that an accepted body round-trips.
+fn is_accepted(manifest: &Manifest, format: Format, body: &[u8]) -> bool {
     let kind = manifest.kind;
     let schemas = Schemas::builtin();
     let Ok(decoded) = decode(media(format), body, schemas, kind.schema) else {
@@ -87,7 +87,7 @@ fn passes(manifest: &Manifest, format: Format, body: &[u8]) -> bool {
     if !validation::created(kind, &object).is_empty() {
         return false;
     }
-    // It is read again as it was written, in all ways in which that is done.
+    // The object must round-trip through every decoder.
     let text = object.to_string();
     let again: Value = serde_json::from_str(&text).unwrap();
     assert_eq!(again, object, "parsed again");
@@ -95,16 +95,16 @@ fn passes(manifest: &Manifest, format: Format, body: &[u8]) -> bool {
     assert_eq!(strict.faults, Vec::<String>::new());
     assert_eq!(strict.value, object, "decoded again");
     let conforming = conform(object.clone(), schemas, kind.schema.unwrap()).unwrap();
-    assert_eq!(conforming.value, object, "held against the schema again");
+    assert_eq!(conforming.value, object, "checked against the schema again");
     let mut typed = Vec::new();
     let of = Typed::of(&kind.api_version(), &kind.kind).unwrap();
     let written = Writer::default().object(of, text.as_bytes(), &mut typed);
     written.unwrap();
     let typed = decode(Media::Protobuf, &typed, schemas, kind.schema).unwrap();
     assert_eq!(typed.faults, Vec::<String>::new());
-    let said = |object: &Value| {
+    let normalize = |object: &Value| {
         let mut object = without_zeros(object.clone());
-        // Protobuf has no kinds within objects.
+        // Protobuf omits the kind of embedded objects.
         if let Some(claims) = object.pointer_mut("/spec/volumeClaimTemplates") {
             for claim in claims.as_array_mut().into_iter().flatten() {
                 claim["kind"].take();
@@ -113,12 +113,16 @@ fn passes(manifest: &Manifest, format: Format, body: &[u8]) -> bool {
         }
         object
     };
-    assert_eq!(said(&typed.value), said(&object), "read from protobuf");
+    assert_eq!(
+        normalize(&typed.value),
+        normalize(&object),
+        "read from protobuf"
+    );
     let mut filled = object.clone();
     defaulting::fill(kind, &mut filled);
     defaulting::prepare_update(kind, &mut filled, &object);
-    assert_eq!(filled, object, "filled again");
-    // Some kinds are updated only by who says which version was read.
+    assert_eq!(filled, object, "defaulted again");
+    // Some resources require a resourceVersion on update.
     filled["metadata"]["resourceVersion"] = json!("1");
     let errors = validation::updated(kind, &filled, &filled, "");
     assert!(errors.is_empty(), "updated with itself: {errors:?}");
@@ -129,25 +133,25 @@ fn passes(manifest: &Manifest, format: Format, body: &[u8]) -> bool {
     true
 }
 
-/// Whether a patch of an object passes.
-fn patches(random: &mut Random, manifest: &Manifest) -> bool {
-    let patch = mutated(random, Format::Json, &manifest.object);
+/// Applies a random patch and returns whether the result is accepted.
+fn is_patch_accepted(rng: &mut Rng, manifest: &Manifest) -> bool {
+    let patch = mutated(rng, Format::Json, &manifest.object);
     let schemas = Schemas::builtin();
     let Ok(patch) = decode(Media::Json, &patch, schemas, None) else {
         return false;
     };
-    let patch_type = *random.pick(&[PatchType::Merge, PatchType::Strategic, PatchType::Json]);
+    let patch_type = *rng.pick(&[PatchType::Merge, PatchType::Strategic, PatchType::Json]);
     let value = match patch_type {
         PatchType::Json => json!([{ "op": "add", "path": "/spec", "value": patch.value }]),
         _ => patch.value,
     };
-    let definition = manifest.kind.schema;
+    let crd = manifest.kind.schema;
     let mut old = Value::of(&manifest.object);
-    let patched = patch::apply(patch_type, &old, &value, schemas, definition);
+    let patched = patch::apply(patch_type, &old, &value, schemas, crd);
     let Ok(patched) = patched else {
         return false;
     };
-    let Ok(conforming) = conform(patched, schemas, definition.unwrap()) else {
+    let Ok(conforming) = conform(patched, schemas, crd.unwrap()) else {
         return false;
     };
     if !conforming.value.is_object() {
@@ -162,13 +166,13 @@ fn patches(random: &mut Random, manifest: &Manifest) -> bool {
 }
 
 #[test]
-fn slightly_damaged_bodies_never_break_the_decoders() {
+fn mutated_bodies_never_break_the_decoders() {
     let manifests = Manifest::all("fuzz");
     for manifest in &manifests {
         for format in FORMATS {
-            let good = mutate::encoded(format, &manifest.object);
+            let valid = mutate::encoded(format, &manifest.object);
             assert!(
-                passes(manifest, format, &good),
+                is_accepted(manifest, format, &valid),
                 "{format:?} {}",
                 manifest.yaml
             );
@@ -180,32 +184,34 @@ fn slightly_damaged_bodies_never_break_the_decoders() {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let run = |thread: usize| {
         let manifests = Manifest::all("fuzz");
-        let mut random = Random::of_seed(seed ^ (thread as u64) << 48);
+        let mut rng = Rng::from_seed(seed ^ (thread as u64) << 48);
         let mut passed = 0;
-        let mut broken = Vec::new();
+        let mut failures = Vec::new();
         for number in 0..bodies / threads {
-            let manifest = random.pick(&manifests);
-            let done = if number % 8 == 0 {
-                let before = random.clone();
-                let done = catch_unwind(AssertUnwindSafe(|| patches(&mut random, manifest)));
-                done.map_err(|_| format!("a patch of {} by {before:?}", manifest.yaml))
+            let manifest = rng.pick(&manifests);
+            let result = if number % 8 == 0 {
+                let before = rng.clone();
+                let result =
+                    catch_unwind(AssertUnwindSafe(|| is_patch_accepted(&mut rng, manifest)));
+                result.map_err(|_| format!("a patch of {} by {before:?}", manifest.yaml))
             } else {
-                let format = *random.pick(&FORMATS);
-                let body = mutated(&mut random, format, &manifest.object);
-                let done = catch_unwind(AssertUnwindSafe(|| passes(manifest, format, &body)));
-                done.map_err(|_| format!("{format:?} {}", String::from_utf8_lossy(&body)))
+                let format = *rng.pick(&FORMATS);
+                let body = mutated(&mut rng, format, &manifest.object);
+                let result =
+                    catch_unwind(AssertUnwindSafe(|| is_accepted(manifest, format, &body)));
+                result.map_err(|_| format!("{format:?} {}", String::from_utf8_lossy(&body)))
             };
-            match done {
+            match result {
                 Ok(has_passed) => passed += usize::from(has_passed),
-                Err(what) => broken.push(what),
+                Err(failure) => failures.push(failure),
             }
-            if broken.len() > 20 {
+            if failures.len() > 20 {
                 break;
             }
         }
-        (passed, broken)
+        (passed, failures)
     };
-    let (mut passed, mut broken) = (0, Vec::new());
+    let (mut passed, mut failures) = (0, Vec::new());
     std::thread::scope(|scope| {
         let runs: Vec<_> = (0..threads)
             .map(|thread| scope.spawn(move || run(thread)))
@@ -213,12 +219,12 @@ fn slightly_damaged_bodies_never_break_the_decoders() {
         for run in runs {
             let (count, found) = run.join().unwrap();
             passed += count;
-            broken.extend(found);
+            failures.extend(found);
         }
     });
-    assert!(broken.is_empty(), "seed {seed}:\n{}", broken.join("\n"));
+    assert!(failures.is_empty(), "seed {seed}:\n{}", failures.join("\n"));
     assert!(
         passed > bodies / 20,
-        "seed {seed}: only {passed} of {bodies} were good enough"
+        "seed {seed}: only {passed} of {bodies} were accepted"
     );
 }

@@ -1,4 +1,4 @@
-//! Deletion: preconditions, finalizers, grace, collections, and what becomes of dependents.
+//! Deletion: preconditions, finalizers, grace periods, collections and propagation to dependents.
 
 use std::collections::HashSet;
 
@@ -7,10 +7,10 @@ use base64::engine::general_purpose::STANDARD;
 use holdfast_testkit::http;
 use serde_json::{Value, json};
 
-use super::shared::{Api, CONFIG_MAPS, config_map, config_map_with, pod, rules};
-use super::wire::{JSON, MERGE, Request, delete, get, patch, post, post_text};
+use super::harness::{Api, CONFIG_MAPS, config_map, config_map_with, error_tests, pod};
+use super::http_client::{JSON, MERGE, Request, delete, get, patch, post, post_raw};
 
-const THERE: &str = "/api/v1/namespaces/default/configmaps/not-deleted";
+const EXISTING: &str = "/api/v1/namespaces/default/configmaps/not-deleted";
 
 fn delete_with(path: impl Into<String>, options: &Value) -> Request {
     delete(path).with(JSON, options.to_string())
@@ -20,97 +20,101 @@ fn options(text: &str) -> String {
     format!("DeleteOptions.meta.k8s.io \"\" is invalid: {text}")
 }
 
-rules! {
-    a_policy_that_there_is_not_is_invalid: delete_with(THERE, &json!({ "propagationPolicy": "Foo" }))
+error_tests! {
+    unknown_propagation_policy_is_invalid: delete_with(EXISTING, &json!({ "propagationPolicy": "Foo" }))
         => 422 "Invalid" &options("propagationPolicy: Unsupported value: \"Foo\": supported values: \"Foreground\", \"Background\", \
             \"Orphan\", \"nil\"");
-    a_policy_that_there_is_not_is_invalid_in_the_query: delete(format!("{THERE}?propagationPolicy=Foo"))
+    unknown_propagation_policy_in_the_query_is_invalid: delete(format!("{EXISTING}?propagationPolicy=Foo"))
         => 422 "Invalid" &options("propagationPolicy: Unsupported value: \"Foo\": supported values: \"Foreground\", \"Background\", \
             \"Orphan\", \"nil\"");
-    the_old_and_the_new_way_to_orphan_exclude_each_other:
-        delete_with(THERE, &json!({ "propagationPolicy": "Orphan", "orphanDependents": true }))
+    orphan_dependents_and_propagation_policy_are_mutually_exclusive:
+        delete_with(EXISTING, &json!({ "propagationPolicy": "Orphan", "orphanDependents": true }))
         => 422 "Invalid" &options("propagationPolicy: Invalid value: \"Orphan\": orphanDependents and deletionPropagation cannot \
             be both set");
-    a_dry_run_in_the_body_is_of_all_stages: delete_with(THERE, &json!({ "dryRun": ["Foo"] }))
+    unknown_dry_run_value_in_the_body_is_invalid: delete_with(EXISTING, &json!({ "dryRun": ["Foo"] }))
         => 422 "Invalid" &options("dryRun: Unsupported value: [\"Foo\"]: supported values: \"All\"");
-    a_grace_period_that_is_no_number_is_a_bad_request: delete(format!("{THERE}?gracePeriodSeconds=abc"))
+    non_numeric_grace_period_is_a_bad_request: delete(format!("{EXISTING}?gracePeriodSeconds=abc"))
         => 400 "BadRequest" "strconv.ParseInt: parsing \"abc\": invalid syntax";
-    options_that_end_early_are_a_bad_request: delete(THERE).with(JSON, "{")
+    truncated_delete_options_are_a_bad_request: delete(EXISTING).with(JSON, "{")
         => 400 "BadRequest" "the object provided is unrecognized (must be of type DeleteOptions): couldn't get version/kind; \
             json parse error: unexpected end of JSON input ({)";
 }
 
 #[test]
-fn invalid_delete_options_are_refused() {
+fn invalid_delete_options_are_rejected() {
     let api = Api::shared();
     api.send(&delete_with(
-        THERE,
+        EXISTING,
         &json!({ "kind": "Pod", "apiVersion": "v1" }),
     ))
-    .refuses_with(400, "BadRequest", "");
-    let answer = api.send(&delete_with(THERE, &json!({ "gracePeriodSeconds": "x" })));
-    answer.refuses_with(
+    .assert_error_contains(400, "BadRequest", "");
+    let response = api.send(&delete_with(
+        EXISTING,
+        &json!({ "gracePeriodSeconds": "x" }),
+    ));
+    response.assert_error_contains(
         400,
         "BadRequest",
         "cannot unmarshal string into Go struct field DeleteOptions.gracePeriodSeconds",
     );
-    let answer = api.send(&delete(THERE).with("text/plain", "x"));
-    answer.refuses_with(
+    let response = api.send(&delete(EXISTING).with("text/plain", "x"));
+    response.assert_error_contains(
         415,
         "UnsupportedMediaType",
         "the body of the request was in an unknown format",
     );
-    api.read(THERE);
+    api.read(EXISTING);
 }
 
 #[test]
 fn a_failed_precondition_is_a_conflict() {
     let api = Api::shared();
-    let there = api.read(THERE);
-    let text = |name: &str| there["metadata"][name].as_str().unwrap();
+    let existing = api.read(EXISTING);
+    let text = |name: &str| existing["metadata"][name].as_str().unwrap();
     let uid = api.send(&delete_with(
-        THERE,
+        EXISTING,
         &json!({ "preconditions": { "uid": "other" } }),
     ));
-    uid.refuses_with(409, "Conflict", text("uid"));
+    uid.assert_error_contains(409, "Conflict", text("uid"));
     let version = api.send(&delete_with(
-        THERE,
+        EXISTING,
         &json!({ "preconditions": { "resourceVersion": "1" } }),
     ));
-    version.refuses_with(409, "Conflict", text("resourceVersion"));
+    version.assert_error_contains(409, "Conflict", text("resourceVersion"));
 
     let path = api.namespace("preconditions");
-    let made = api.create(&path, &config_map("a"));
-    let holds = json!({ "preconditions": {
-        "uid": made["metadata"]["uid"], "resourceVersion": made["metadata"]["resourceVersion"] } });
-    api.send(&delete_with(format!("{path}/a"), &holds)).ok(200);
+    let created = api.create(&path, &config_map("a"));
+    let matching = json!({ "preconditions": {
+        "uid": created["metadata"]["uid"], "resourceVersion": created["metadata"]["resourceVersion"] } });
+    api.send(&delete_with(format!("{path}/a"), &matching))
+        .ok(200);
 }
 
 #[test]
 fn a_delete_returns_a_success_status_or_the_deleted_object() {
     let api = Api::shared();
     let path = api.namespace("success");
-    let made = api.create(&path, &config_map("a"));
-    let answer = api.send(&delete(format!("{path}/a"))).ok(200);
+    let created = api.create(&path, &config_map("a"));
+    let response = api.send(&delete(format!("{path}/a"))).ok(200);
     assert_eq!(
-        answer,
+        response,
         json!({ "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success",
-            "details": { "name": "a", "kind": "configmaps", "uid": made["metadata"]["uid"] } })
+            "details": { "name": "a", "kind": "configmaps", "uid": created["metadata"]["uid"] } })
     );
-    // For some kinds, the answer is the deleted object.
+    // Some resources return the deleted object instead.
     let pods = path.replace("configmaps", "pods");
-    let made = api.create(&pods, &pod("a"));
-    let answer = api.send(&delete(format!("{pods}/a"))).ok(200);
+    let created = api.create(&pods, &pod("a"));
+    let response = api.send(&delete(format!("{pods}/a"))).ok(200);
     assert_eq!(
-        (&answer["kind"], &answer["metadata"]["uid"]),
-        (&json!("Pod"), &made["metadata"]["uid"])
+        (&response["kind"], &response["metadata"]["uid"]),
+        (&json!("Pod"), &created["metadata"]["uid"])
     );
     api.send(&get(format!("{pods}/a")))
-        .refuses(404, "NotFound", "pods \"a\" not found");
+        .assert_error(404, "NotFound", "pods \"a\" not found");
 }
 
 #[test]
-fn a_finalizer_holds_an_object_until_it_is_removed() {
+fn finalizer_blocks_deletion_until_it_is_removed() {
     let api = Api::shared();
     let path = api.namespace("finalizers");
     let at = format!("{path}/a");
@@ -129,13 +133,13 @@ fn a_finalizer_holds_an_object_until_it_is_removed() {
     // A second delete changes nothing.
     assert_eq!(api.send(&delete(at.as_str())).ok(200), marked);
     let again = api.send(&post(path.as_str(), &config_map("a")));
-    let why = "object is being deleted: configmaps \"a\" already exists";
-    again.refuses(409, "AlreadyExists", why);
+    let message = "object is being deleted: configmaps \"a\" already exists";
+    again.assert_error(409, "AlreadyExists", message);
     let set = |finalizers: Value| {
         let text = json!({ "metadata": { "finalizers": finalizers } }).to_string();
         api.send(&patch(MERGE, at.as_str(), text))
     };
-    set(json!(["example.com/one", "example.com/two", "example.com/new"])).refuses(
+    set(json!(["example.com/one", "example.com/two", "example.com/new"])).assert_error(
         422,
         "Invalid",
         "ConfigMap \"a\" is invalid: metadata.finalizers: Forbidden: no new finalizers can be added if the object is being \
@@ -145,9 +149,9 @@ fn a_finalizer_holds_an_object_until_it_is_removed() {
         set(json!(["example.com/two"])).ok(200)["metadata"]["finalizers"],
         json!(["example.com/two"])
     );
-    // The deletion cannot be taken back, but other changes are allowed.
-    let back = r#"{"metadata":{"deletionTimestamp":null,"labels":{"still":"here"}}}"#;
-    let kept = api.send(&patch(MERGE, at.as_str(), back)).ok(200);
+    // The deletion cannot be undone, but other changes are allowed.
+    let undelete = r#"{"metadata":{"deletionTimestamp":null,"labels":{"still":"here"}}}"#;
+    let kept = api.send(&patch(MERGE, at.as_str(), undelete)).ok(200);
     assert_eq!(
         kept["metadata"]["deletionTimestamp"],
         marked["metadata"]["deletionTimestamp"]
@@ -155,12 +159,12 @@ fn a_finalizer_holds_an_object_until_it_is_removed() {
     assert_eq!(kept["metadata"]["labels"]["still"], "here");
     set(Value::Null).ok(200);
     api.send(&get(at.as_str()))
-        .refuses(404, "NotFound", "configmaps \"a\" not found");
+        .assert_error(404, "NotFound", "configmaps \"a\" not found");
 }
 
-/// A new leader reads all objects page by page.
+/// A new leader lists all objects in pages.
 #[test]
-fn after_a_restart_the_last_of_many_objects_still_goes_with_its_owner() {
+fn garbage_collector_finds_dependents_beyond_the_first_page_after_a_restart() {
     const OTHERS: usize = 1_100;
     let api = Api::start();
     let owner = api.create(CONFIG_MAPS, &config_map("owner"));
@@ -181,7 +185,7 @@ fn after_a_restart_the_last_of_many_objects_still_goes_with_its_owner() {
 }
 
 #[test]
-fn a_deleted_claim_stays_until_no_pod_on_a_node_uses_it() {
+fn pvc_protection_blocks_deletion_while_a_scheduled_pod_uses_the_claim() {
     let api = Api::shared();
     let pods = api.namespace("claims").replace("configmaps", "pods");
     let claims = pods.replace("pods", "persistentvolumeclaims");
@@ -189,11 +193,11 @@ fn a_deleted_claim_stays_until_no_pod_on_a_node_uses_it() {
         json!({ "metadata": { "name": name }, "spec": {
             "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } } } })
     };
-    // The keeper looks at them in this order.
+    // The controller processes them in this order.
     for name in ["a-used", "b-free"] {
-        let made = api.create(&claims, &claim(name));
+        let created = api.create(&claims, &claim(name));
         let protected = json!(["kubernetes.io/pvc-protection"]);
-        assert_eq!(made["metadata"]["finalizers"], protected);
+        assert_eq!(created["metadata"]["finalizers"], protected);
     }
     let mut user = pod("user");
     user["spec"]["nodeName"] = json!("n");
@@ -212,31 +216,31 @@ fn a_deleted_claim_stays_until_no_pod_on_a_node_uses_it() {
 }
 
 #[test]
-fn the_pods_of_a_job_stay_unless_the_client_says_otherwise() {
+fn deleting_a_job_orphans_its_pods_by_default() {
     let api = Api::shared();
     let pods = api.namespace("jobs").replace("configmaps", "pods");
     let jobs = "/apis/batch/v1/namespaces/jobs/jobs";
     let template = json!({ "spec": {
         "restartPolicy": "Never", "containers": [{ "name": "main", "image": "example/app:1" }] } });
     let job = json!({ "metadata": { "name": "a" }, "spec": { "template": template } });
-    let make = |name: &str| {
+    let create_job_and_pod = |name: &str| {
         let owner = &api.create(jobs, &job)["metadata"]["uid"];
         let owner = json!([{ "apiVersion": "batch/v1", "kind": "Job", "name": "a", "uid": owner }]);
         let mut owned = pod(name);
         owned["metadata"]["ownerReferences"] = owner;
         api.create(&pods, &owned);
     };
-    make("stays");
+    create_job_and_pod("stays");
     let deleted = api.send(&delete(format!("{jobs}/a")));
     deleted.ok(200);
     let warning = "299 - \"child pods are preserved by default when jobs are deleted; set propagationPolicy=Background to \
                    remove them or set propagationPolicy=Orphan to suppress this warning\"";
     assert_eq!(deleted.warnings(), [warning]);
     api.wait_until_gone(&format!("{jobs}/a"));
-    let left = api.read(&format!("{pods}/stays"));
-    assert_eq!(left["metadata"].get("ownerReferences"), None);
+    let remaining = api.read(&format!("{pods}/stays"));
+    assert_eq!(remaining["metadata"].get("ownerReferences"), None);
 
-    make("goes");
+    create_job_and_pod("goes");
     let deleted = api.send(&delete(format!("{jobs}/a?propagationPolicy=Background")));
     deleted.ok(200);
     assert!(deleted.warnings().is_empty());
@@ -264,10 +268,10 @@ fn deleting_a_collection_deletes_only_the_selected_objects() {
         .map(|item| &item["metadata"]["name"])
         .collect();
     assert_eq!(names, ["a", "b"]);
-    let left = api.read(&format!("{path}?labelSelector=goes"));
-    assert_eq!(left["items"].as_array().unwrap().len(), 1);
+    let remaining = api.read(&format!("{path}?labelSelector=goes"));
+    assert_eq!(remaining["items"].as_array().unwrap().len(), 1);
     api.send(&delete(format!("{path}?labelSelector=%3D%3D")))
-        .refuses_with(400, "BadRequest", "");
+        .assert_error_contains(400, "BadRequest", "");
     api.read(&format!("{path}/c"));
 }
 
@@ -279,8 +283,8 @@ fn the_grace_period_of_a_pod_can_only_be_shortened() {
     with_node["spec"]["nodeName"] = json!("n");
     api.create(&path, &with_node);
     let grace = |query: &str| {
-        let answer = api.send(&delete(format!("{path}/a{query}"))).ok(200);
-        answer["metadata"]["deletionGracePeriodSeconds"]
+        let response = api.send(&delete(format!("{path}/a{query}"))).ok(200);
+        response["metadata"]["deletionGracePeriodSeconds"]
             .as_i64()
             .unwrap()
     };
@@ -291,11 +295,11 @@ fn the_grace_period_of_a_pod_can_only_be_shortened() {
     api.send(&delete(format!("{path}/a?gracePeriodSeconds=0")))
         .ok(200);
     api.send(&get(format!("{path}/a")))
-        .refuses(404, "NotFound", "pods \"a\" not found");
+        .assert_error(404, "NotFound", "pods \"a\" not found");
 }
 
-/// An owner with two dependents, one of which has another owner, too.
-fn family(api: &Api, namespace: &str) -> String {
+/// Creates an owner with two dependents, one of which has a second owner.
+fn create_owner_with_dependents(api: &Api, namespace: &str) -> String {
     let path = api.namespace(namespace);
     let reference = |name: &str| {
         let owner = api.create(&path, &config_map(name));
@@ -315,9 +319,9 @@ fn family(api: &Api, namespace: &str) -> String {
 }
 
 #[test]
-fn deleting_in_the_background_takes_dependents_later() {
+fn background_deletion_deletes_dependents_after_the_owner() {
     let api = Api::shared();
-    let path = family(&api, "background");
+    let path = create_owner_with_dependents(&api, "background");
     assert_eq!(
         api.send(&delete_with(
             format!("{path}/owner"),
@@ -332,16 +336,16 @@ fn deleting_in_the_background_takes_dependents_later() {
 }
 
 #[test]
-fn deleting_in_the_foreground_takes_dependents_first() {
+fn foreground_deletion_deletes_dependents_before_the_owner() {
     let api = Api::shared();
-    let path = family(&api, "foreground");
-    // As long as a finalizer holds a dependent, the owner stays.
-    let hold = |finalizers: Value| {
+    let path = create_owner_with_dependents(&api, "foreground");
+    // The owner remains for as long as a finalizer blocks a dependent.
+    let set_finalizers = |finalizers: Value| {
         let text = json!({ "metadata": { "finalizers": finalizers } }).to_string();
         api.send(&patch(MERGE, format!("{path}/child"), text))
             .ok(200);
     };
-    hold(json!(["example.com/held"]));
+    set_finalizers(json!(["example.com/held"]));
     let marked = api
         .send(&delete_with(
             format!("{path}/owner"),
@@ -353,11 +357,11 @@ fn deleting_in_the_foreground_takes_dependents_first() {
         json!(["foregroundDeletion"])
     );
     assert!(marked["metadata"]["deletionTimestamp"].is_string());
-    api.wait(&format!("{path}/child"), |answer| {
-        answer.json()["metadata"]["deletionTimestamp"].is_string()
+    api.wait(&format!("{path}/child"), |response| {
+        response.json()["metadata"]["deletionTimestamp"].is_string()
     });
     api.read(&format!("{path}/owner"));
-    hold(Value::Null);
+    set_finalizers(Value::Null);
     api.wait_until_gone(&format!("{path}/owner"));
     assert_eq!(api.send(&get(format!("{path}/child"))).status, 404);
     api.read(&format!("{path}/shared"));
@@ -384,7 +388,7 @@ fn orphaning_removes_only_the_deleted_owner_from_dependents() {
             ("?orphanDependents=true".to_owned(), Value::Null),
         ),
     ] {
-        let path = family(&api, namespace);
+        let path = create_owner_with_dependents(&api, namespace);
         let (query, options) = request;
         let at = format!("{path}/owner{query}");
         let request = if options.is_null() {
@@ -415,27 +419,27 @@ fn deleting_a_namespace_deletes_all_its_objects() {
     assert!(api.read(&path)["items"].as_array().unwrap().is_empty());
     assert!(api.stored("/registry/configmaps/goes/").is_empty());
     assert!(api.stored("/registry/pods/goes/").is_empty());
-    // The name is free again.
+    // The name can be reused.
     api.namespace("goes");
 }
 
 #[test]
-fn the_name_of_a_deleted_object_can_be_reused_at_once() {
+fn name_of_a_deleted_object_can_be_reused_immediately() {
     let api = Api::shared();
     let path = api.namespace("free");
     let mut uids = Vec::new();
     for _ in 0..5 {
-        let made = api.create(&path, &config_map("a"));
-        api.send(&post_text(path.as_str(), config_map("a").to_string()))
-            .refuses(409, "AlreadyExists", "configmaps \"a\" already exists");
+        let created = api.create(&path, &config_map("a"));
+        api.send(&post_raw(path.as_str(), config_map("a").to_string()))
+            .assert_error(409, "AlreadyExists", "configmaps \"a\" already exists");
         api.send(&delete(format!("{path}/a"))).ok(200);
-        assert!(!uids.contains(&made["metadata"]["uid"]));
-        uids.push(made["metadata"]["uid"].clone());
+        assert!(!uids.contains(&created["metadata"]["uid"]));
+        uids.push(created["metadata"]["uid"].clone());
     }
     assert!(api.read(CONFIG_MAPS)["items"].is_array());
 }
 
-/// The minute may end between two of them, but not between all.
+/// The writes may span one minute boundary, but not several.
 #[test]
 fn events_that_are_written_in_the_same_minute_share_a_lease() {
     let api = Api::shared();
@@ -458,7 +462,7 @@ fn events_that_are_written_in_the_same_minute_share_a_lease() {
 }
 
 #[test]
-fn clients_of_etcd_cannot_end_an_event_by_its_lease() {
+fn etcd_clients_cannot_use_the_lease_of_an_event() {
     let api = Api::shared();
     let events = "/api/v1/namespaces/default/events";
     let event = json!({
@@ -466,7 +470,7 @@ fn clients_of_etcd_cannot_end_an_event_by_its_lease() {
         "involvedObject": { "kind": "Pod", "name": "there", "namespace": "default" },
     });
     api.create(events, &event);
-    let ask = |call: &str, request: &Value| {
+    let call_gateway = |call: &str, request: &Value| {
         http::post(
             &api.etcd_as_admin(),
             &format!("/v3/{call}"),
@@ -474,17 +478,20 @@ fn clients_of_etcd_cannot_end_an_event_by_its_lease() {
         )
     };
     let key = STANDARD.encode("/registry/events/default/leased");
-    let found = ask("kv/range", &json!({ "key": key }));
+    let found = call_gateway("kv/range", &json!({ "key": key }));
     let found: Value = serde_json::from_str(&found.body).unwrap();
     let lease = json!({ "ID": found["kvs"][0]["lease"] });
     for call in ["lease/keepalive", "lease/revoke", "lease/grant"] {
-        let refused = ask(call, &lease);
-        assert_eq!(refused.status, 403, "{call} {lease}: {refused:?}");
-        assert!(refused.body.contains("belong to the resource API here"));
+        let rejected = call_gateway(call, &lease);
+        assert_eq!(rejected.status, 403, "{call} {lease}: {rejected:?}");
+        assert!(rejected.body.contains("belong to the resource API here"));
     }
     api.read(&format!("{events}/leased"));
 
-    let own = json!({ "ID": 7, "TTL": 1000 });
-    assert_eq!(ask("lease/grant", &own).status, 200);
-    assert_eq!(ask("lease/revoke", &json!({ "ID": 7 })).status, 200);
+    let client_lease = json!({ "ID": 7, "TTL": 1000 });
+    assert_eq!(call_gateway("lease/grant", &client_lease).status, 200);
+    assert_eq!(
+        call_gateway("lease/revoke", &json!({ "ID": 7 })).status,
+        200
+    );
 }

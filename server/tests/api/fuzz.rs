@@ -1,23 +1,24 @@
-//! Very many bodies that are almost valid. None may cause an internal error of the server, and every object that the
-//! server keeps must be readable in every way. `server/machinery/tests/fuzz.rs` does the same without HTTP, more often.
+//! Fuzzes the API with nearly valid bodies. None may cause an internal server error, and every stored object must be
+//! readable in every format. `server/machinery/tests/fuzz.rs` runs more iterations without HTTP.
 
 use std::thread;
 
 use serde_json::Value;
 
-use super::manifests::Manifest;
-use super::mutate::{FORMATS, Format, Random, encoded, mutated, named};
-use super::shared::Api;
-use super::wire::{
+use super::harness::Api;
+use super::http_client::{
     Connection, JSON, JSON_PATCH, MERGE, PROTOBUF, Request, STRATEGIC, YAML, get, put,
 };
+use super::manifests::Manifest;
+use super::mutate::{FORMATS, Format, Rng, encoded, mutated, named};
 
-/// Bodies per run, unless BODIES says otherwise. `server/machinery/tests/fuzz.rs` tries eight times as many.
+/// Number of bodies per run. The `BODIES` environment variable overrides it. `server/machinery/tests/fuzz.rs` runs
+/// eight times as many.
 const BODIES: usize = 25_000;
 
-/// Connections at the same time, and requests in flight on each.
+/// Number of concurrent connections, and of pipelined requests on each.
 const CONNECTIONS: usize = 4;
-const AT_ONCE: usize = 8;
+const PIPELINE_DEPTH: usize = 8;
 
 fn media(format: Format) -> &'static str {
     match format {
@@ -27,20 +28,20 @@ fn media(format: Format) -> &'static str {
     }
 }
 
-/// The next request: most create an object, some update or patch an older one.
-fn request(random: &mut Random, manifests: &[Manifest], unique: &str) -> Request {
-    let manifest = random.pick(manifests);
-    let format = *random.pick(&FORMATS);
+/// Generates a request. Most are creates; some update or patch an existing object.
+fn request(rng: &mut Rng, manifests: &[Manifest], unique: &str) -> Request {
+    let manifest = rng.pick(manifests);
+    let format = *rng.pick(&FORMATS);
     let collection = manifest.collection("fuzz");
     let at = format!("{collection}/{}", manifest.name());
-    let validation = *random.pick(&["", "?fieldValidation=Strict", "?fieldValidation=Ignore"]);
-    match random.below(10) {
+    let validation = *rng.pick(&["", "?fieldValidation=Strict", "?fieldValidation=Ignore"]);
+    match rng.below(10) {
         0 => {
-            let body = mutated(random, format, &manifest.object);
+            let body = mutated(rng, format, &manifest.object);
             Request::new("PUT", format!("{at}{validation}")).with(media(format), body)
         }
         1 => {
-            let media = *random.pick(&[MERGE, STRATEGIC, JSON_PATCH]);
+            let media = *rng.pick(&[MERGE, STRATEGIC, JSON_PATCH]);
             let patch = if media == JSON_PATCH {
                 let names = [
                     "spec",
@@ -53,87 +54,87 @@ fn request(random: &mut Random, manifests: &[Manifest], unique: &str) -> Request
                 ];
                 let steps = ["add", "replace", "remove", "test", "copy", "move"];
                 serde_json::json!([{
-                    "op": random.pick(&steps), "path": format!("/{}", random.pick(&names)),
-                    "from": format!("/{}", random.pick(&names)), "value": manifest.object,
+                    "op": rng.pick(&steps), "path": format!("/{}", rng.pick(&names)),
+                    "from": format!("/{}", rng.pick(&names)), "value": manifest.object,
                 }])
             } else {
                 manifest.object.clone()
             };
-            let body = mutated(random, Format::Json, &patch);
+            let body = mutated(rng, Format::Json, &patch);
             Request::new("PATCH", format!("{at}{validation}")).with(media, body)
         }
         _ => {
-            let body = mutated(random, format, &named(&manifest.object, unique));
+            let body = mutated(rng, format, &named(&manifest.object, unique));
             Request::new("POST", format!("{collection}{validation}")).with(media(format), body)
         }
     }
 }
 
-/// Sends requests in groups; how many of them succeeded.
+/// Sends requests in pipelined batches and returns how many succeeded.
 fn send(endpoint: &str, seed: u64, number: usize, count: usize) -> usize {
     let manifests = Manifest::all("fuzz");
-    let mut random = Random::of_seed(seed ^ (number as u64) << 32);
+    let mut rng = Rng::from_seed(seed ^ (number as u64) << 32);
     let mut connection = Connection::open(endpoint).unwrap();
-    let mut done = 0;
+    let mut succeeded = 0;
     let mut sent = 0;
     while sent < count {
-        let group: Vec<Request> = (0..AT_ONCE)
-            .map(|place| {
+        let batch: Vec<Request> = (0..PIPELINE_DEPTH)
+            .map(|offset| {
                 request(
-                    &mut random,
+                    &mut rng,
                     &manifests,
-                    &format!("f{number}-{}", sent + place),
+                    &format!("f{number}-{}", sent + offset),
                 )
             })
             .collect();
-        sent += group.len();
-        for request in &group {
+        sent += batch.len();
+        for request in &batch {
             connection.write(request).unwrap();
         }
-        for request in &group {
-            let answer = connection.read();
+        for request in &batch {
+            let response = connection.read();
             let body = String::from_utf8_lossy(&request.body);
-            let what = || {
+            let context = || {
                 format!(
                     "seed {seed}: {} {} {:?}\n{body}",
                     request.method, request.path, request.headers
                 )
             };
-            let answer = answer.unwrap_or_else(|error| panic!("{error} after {}", what()));
+            let response = response.unwrap_or_else(|error| panic!("{error} after {}", context()));
             let is_expected = matches!(
-                answer.status,
+                response.status,
                 200 | 201 | 400 | 403 | 404 | 409 | 413 | 415 | 422
             );
             assert!(
                 is_expected,
                 "{} {} after {}",
-                answer.status,
-                answer.text(),
-                what()
+                response.status,
+                response.text(),
+                context()
             );
-            let json: Value = serde_json::from_slice(&answer.body)
-                .unwrap_or_else(|error| panic!("{error} after {}", what()));
-            let is_error = answer.status >= 400;
+            let json: Value = serde_json::from_slice(&response.body)
+                .unwrap_or_else(|error| panic!("{error} after {}", context()));
+            let is_error = response.status >= 400;
             assert_eq!(
                 is_error,
                 json["kind"] == "Status",
                 "{json} after {}",
-                what()
+                context()
             );
             if is_error {
-                assert_eq!(json["code"], answer.status);
+                assert_eq!(json["code"], response.status);
                 assert!(
                     json["message"]
                         .as_str()
                         .is_some_and(|message| !message.is_empty()),
                     "{json} after {}",
-                    what()
+                    context()
                 );
             }
-            done += usize::from(!is_error);
+            succeeded += usize::from(!is_error);
         }
     }
-    done
+    succeeded
 }
 
 #[test]
@@ -143,28 +144,28 @@ fn nearly_valid_bodies_never_break_the_server_or_its_data() {
     let manifests = Manifest::all("fuzz");
     for manifest in &manifests {
         for (number, format) in FORMATS.into_iter().enumerate() {
-            // The original bodies, from which all others are made, must be valid.
+            // The seed bodies must be valid.
             let object = match number {
                 0 => manifest.object.clone(),
                 _ => named(&manifest.object, &format!("{}-{number}", manifest.name())),
             };
             let request = Request::new("POST", manifest.collection("fuzz"))
                 .with(media(format), encoded(format, &object));
-            let answer = api.send(&request);
-            // A definition must have the name of what it defines, so another name is refused.
+            let response = api.send(&request);
+            // A CRD's name must match its group and plural, so a renamed one is rejected.
             let is_named = manifest.kind.kind == "CustomResourceDefinition" && number > 0;
             assert!(
-                answer.status == 201 || is_named,
+                response.status == 201 || is_named,
                 "{format:?} {object}: {}",
-                answer.text()
+                response.text()
             );
         }
     }
     let seed = holdfast_testkit::seed();
     let bodies = holdfast_testkit::from_env("BODIES")
         .map_or(BODIES, |bodies| usize::try_from(bodies).unwrap());
-    let began = std::time::Instant::now();
-    let done: usize = thread::scope(|scope| {
+    let started = std::time::Instant::now();
+    let succeeded: usize = thread::scope(|scope| {
         let endpoint = api.endpoint.as_str();
         let senders: Vec<_> = (0..CONNECTIONS)
             .map(|number| scope.spawn(move || send(endpoint, seed, number, bodies / CONNECTIONS)))
@@ -175,12 +176,12 @@ fn nearly_valid_bodies_never_break_the_server_or_its_data() {
             .sum()
     });
     eprintln!(
-        "seed {seed}: {bodies} bodies in {:?}, {done} of them carried out",
-        began.elapsed()
+        "seed {seed}: {bodies} bodies in {:?}, {succeeded} succeeded",
+        started.elapsed()
     );
     assert!(
-        done > bodies / 20,
-        "seed {seed}: only {done} of {bodies} were good enough"
+        succeeded > bodies / 20,
+        "seed {seed}: only {succeeded} of {bodies} succeeded"
     );
 
     // Stored objects are valid JSON for etcd clients, and complete for API clients.
@@ -218,7 +219,7 @@ fn nearly_valid_bodies_never_break_the_server_or_its_data() {
         for item in items {
             found += 1;
             let name = item["metadata"]["name"].as_str().unwrap();
-            // Names of some kinds may contain anything but a slash.
+            // Some resources allow any character in names except a slash.
             let name: String = name
                 .bytes()
                 .map(|byte| match byte {
@@ -241,7 +242,7 @@ fn nearly_valid_bodies_never_break_the_server_or_its_data() {
     assert!(found > 100, "seed {seed}: {found}");
     assert!(
         changed.is_empty(),
-        "seed {seed}: written again, it changed:\n{}",
+        "seed {seed}: a no-op update changed the object:\n{}",
         changed.join("\n")
     );
 }

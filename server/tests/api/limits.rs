@@ -1,9 +1,9 @@
-//! No stored object breaks a list, and no verb holds many large objects decoded at once.
+//! No stored object can break a list, and no verb keeps many large decoded objects in memory at the same time.
 
 use serde_json::json;
 
-use crate::shared::{Api, PODS, config_map_with, pod};
-use crate::wire::{MERGE, PROTOBUF, delete, get, patch, post};
+use crate::harness::{Api, PODS, config_map_with, pod};
+use crate::http_client::{MERGE, PROTOBUF, delete, get, patch, post};
 
 const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";
 
@@ -34,7 +34,7 @@ fn a_time_outside_the_years_0_to_9999_breaks_no_list() {
         assert_eq!(response.status, 400, "{}", response.text());
     }
 
-    // The server computes this time itself.
+    // The server computes this timestamp itself.
     let mut running = pod("running");
     running["spec"]["nodeName"] = "node".into();
     api.create(PODS, &running);
@@ -50,7 +50,7 @@ fn metric(api: &Api, name: &str) -> u64 {
     let value = metrics
         .lines()
         .find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
-    value.unwrap_or_else(|| panic!("there is no metric {name}"))
+    value.unwrap_or_else(|| panic!("missing metric {name}"))
 }
 
 #[test]

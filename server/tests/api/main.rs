@@ -1,38 +1,38 @@
-//! The resource API over HTTP: clients of Kubernetes must get the answers that kube-apiserver gives.
+//! Tests of the Kubernetes API over HTTP. Clients must get the same responses as from kube-apiserver.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
-mod access;
-mod binary;
+mod auth;
 mod bodies;
-mod busy;
 mod cluster;
-mod compared;
 mod conversion;
-mod crowds;
-mod custom;
+mod custom_resources;
 mod decoding;
 mod deletes;
-mod documents;
+mod differential;
+mod discovery;
 mod errors;
-mod face;
+mod expensive_requests;
 mod fuzz;
-mod garbage;
-mod hook;
+mod garbage_collection;
+mod harness;
+mod http_client;
+mod json_server;
 mod kubectl;
 mod limits;
 mod manifests;
 mod mutate;
 mod negotiation;
 mod operators;
-mod parts;
 mod pki;
 mod protobuf;
+mod protobuf_responses;
 mod reads;
-mod relay;
+mod resource_exhaustion;
 mod round_trip;
-mod shared;
+mod subresource_isolation;
 mod subresources;
+mod tls_proxy;
+mod ui;
 mod watches;
-mod wire;
 mod writes;

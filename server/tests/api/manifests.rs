@@ -1,4 +1,4 @@
-//! Manifests in the style of public examples, and where their objects go.
+//! Sample manifests, modeled on public examples.
 
 use holdfast_machinery::scheme::kind::{Kind, Kinds};
 use holdfast_machinery::scheme::schema::Schemas;
@@ -14,7 +14,7 @@ const FILES: [&str; 6] = [
     include_str!("manifests/workloads.yaml"),
 ];
 
-/// One manifest.
+/// A single manifest.
 pub(crate) struct Manifest {
     pub(crate) yaml: String,
     pub(crate) object: Value,
@@ -22,13 +22,13 @@ pub(crate) struct Manifest {
 }
 
 impl Manifest {
-    /// All manifests, in order. A few contain the name of their namespace.
+    /// Returns all manifests in order. A few of them refer to `namespace`.
     pub(crate) fn all(namespace: &str) -> Vec<Self> {
         let documents = FILES.iter().flat_map(|file| file.split("\n---\n"));
         documents
             .map(|yaml| {
                 let yaml = yaml.replace("NAMESPACE", namespace);
-                // Numbers that begin with 0 are octal: only the server's own decoder reads them so.
+                // Use the server's decoder, the only one that parses numbers with a leading 0 as octal.
                 let object = decode(Media::Yaml, yaml.as_bytes(), Schemas::builtin(), None);
                 let object = serde_json::to_value(object.unwrap().value).unwrap();
                 let (group, version) = Self::group_version(&object);
@@ -52,7 +52,7 @@ impl Manifest {
         self.object["metadata"]["name"].as_str().unwrap()
     }
 
-    /// Where objects of the kind are created.
+    /// Returns the collection path to which the manifest is posted.
     pub(crate) fn collection(&self, namespace: &str) -> String {
         let root = match self.kind.group.as_str() {
             "" => format!("/api/{}", self.kind.version),

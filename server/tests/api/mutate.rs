@@ -1,16 +1,16 @@
-//! Bodies that are almost valid, in JSON, YAML and protobuf: some have other values in other places, some other bytes
-//! in the text. Everything follows from a seed.
+//! Generates nearly valid JSON, YAML and protobuf bodies by mutating an object's values or its encoded bytes. The
+//! output is determined by a seed.
 
 use serde_json::{Map, Value, json};
 
 use super::protobuf;
 
-/// Random numbers that are the same for a seed on every machine (SplitMix64).
+/// A portable, deterministic random number generator (SplitMix64).
 #[derive(Clone, Debug)]
-pub(crate) struct Random(u64);
+pub(crate) struct Rng(u64);
 
-impl Random {
-    pub(crate) fn of_seed(seed: u64) -> Self {
+impl Rng {
+    pub(crate) fn from_seed(seed: u64) -> Self {
         Self(seed)
     }
 
@@ -21,18 +21,18 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number below `end`, which is not 0.
+    /// Returns a number in `0..end`. `end` must not be 0.
     pub(crate) fn below(&mut self, end: usize) -> usize {
         usize::try_from(self.next() % end as u64).unwrap()
     }
 
-    /// True in this percentage of all calls.
+    /// Returns true with the given probability, in percent.
     pub(crate) fn percent(&mut self, percent: usize) -> bool {
         self.below(100) < percent
     }
 
-    pub(crate) fn pick<'a, T>(&mut self, of: &'a [T]) -> &'a T {
-        &of[self.below(of.len())]
+    pub(crate) fn pick<'a, T>(&mut self, items: &'a [T]) -> &'a T {
+        &items[self.below(items.len())]
     }
 }
 
@@ -46,7 +46,7 @@ pub(crate) enum Format {
 
 pub(crate) const FORMATS: [Format; 3] = [Format::Json, Format::Yaml, Format::Protobuf];
 
-/// An object in a format.
+/// Encodes an object.
 pub(crate) fn encoded(format: Format, object: &Value) -> Vec<u8> {
     match format {
         Format::Json => object.to_string().into_bytes(),
@@ -59,25 +59,25 @@ pub(crate) fn encoded(format: Format, object: &Value) -> Vec<u8> {
     }
 }
 
-/// A body made of a valid object: about two thirds have only other values, and can still be parsed.
-pub(crate) fn mutated(random: &mut Random, format: Format, object: &Value) -> Vec<u8> {
+/// Mutates a valid object into a body. About two thirds of the bodies only have changed values and still parse.
+pub(crate) fn mutated(rng: &mut Rng, format: Format, object: &Value) -> Vec<u8> {
     let mut object = object.clone();
-    let changes_bytes = random.percent(35);
-    for _ in 0..random.below(4) {
-        change_tree(random, &mut object);
+    let changes_bytes = rng.percent(35);
+    for _ in 0..rng.below(4) {
+        mutate_tree(rng, &mut object);
     }
     let mut bytes = encoded(format, &object);
     if changes_bytes {
-        for _ in 0..=random.below(3) {
-            change_bytes(random, &mut bytes);
+        for _ in 0..=rng.below(3) {
+            mutate_bytes(rng, &mut bytes);
         }
     }
     bytes
 }
 
-/// Unusual values that may break something.
-fn odd(random: &mut Random) -> Value {
-    let texts = [
+/// Returns a random edge-case value.
+fn edge_case(rng: &mut Rng) -> Value {
+    let strings = [
         "",
         " ",
         "x",
@@ -117,14 +117,14 @@ fn odd(random: &mut Random) -> Value {
         "v1",
         "ConfigMap",
     ];
-    match random.below(14) {
+    match rng.below(14) {
         0 => Value::Null,
-        1 => json!(random.percent(50)),
+        1 => json!(rng.percent(50)),
         2 => json!(i64::MAX),
         3 => json!(u64::MAX),
         4 => json!(i64::MIN),
         5 => json!(f64::MAX),
-        6 => json!(*random.pick(&[
+        6 => json!(*rng.pick(&[
             -1_i64,
             0,
             1,
@@ -136,13 +136,13 @@ fn odd(random: &mut Random) -> Value {
             1 << 31,
             (1 << 31) - 1
         ])),
-        7 => json!(*random.pick(&[0.5, -0.0, 1e-300, 1.0, 3e18])),
+        7 => json!(*rng.pick(&[0.5, -0.0, 1e-300, 1.0, 3e18])),
         8 => json!([]),
         9 => json!({}),
         10 => json!([[null], {}]),
         11 => json!({ "a": { "b": [1] } }),
-        12 => json!("y".repeat(*random.pick(&[63, 64, 253, 254, 1_000]))),
-        _ => json!(*random.pick(&texts)),
+        12 => json!("y".repeat(*rng.pick(&[63, 64, 253, 254, 1_000]))),
+        _ => json!(*rng.pick(&strings)),
     }
 }
 
@@ -154,7 +154,7 @@ fn count(value: &Value) -> usize {
     }
 }
 
-/// The value with this number, in the order of the tree.
+/// Returns the value at the given index in pre-order.
 fn nth<'a>(value: &'a mut Value, number: &mut usize) -> Option<&'a mut Value> {
     if *number == 0 {
         return Some(value);
@@ -167,60 +167,60 @@ fn nth<'a>(value: &'a mut Value, number: &mut usize) -> Option<&'a mut Value> {
     }
 }
 
-fn some<'a>(random: &mut Random, value: &'a mut Value) -> &'a mut Value {
-    let mut number = random.below(count(value));
+fn random_node<'a>(rng: &mut Rng, value: &'a mut Value) -> &'a mut Value {
+    let mut number = rng.below(count(value));
     nth(value, &mut number).expect("there are as many values as were counted")
 }
 
-fn change_tree(random: &mut Random, object: &mut Value) {
-    match random.below(8) {
+fn mutate_tree(rng: &mut Rng, object: &mut Value) {
+    match rng.below(8) {
         0..=2 => {
-            let value = odd(random);
-            *some(random, object) = value;
+            let value = edge_case(rng);
+            *random_node(rng, object) = value;
         }
-        // Copy a part of the object to another place.
+        // Copy a subtree to another position.
         3 => {
-            let part = some(random, object).clone();
-            let place = some(random, object);
-            // No large parts: the object would grow again and again.
-            if count(&part) < 200 {
-                *place = part;
+            let subtree = random_node(rng, object).clone();
+            let target = random_node(rng, object);
+            // Skip large subtrees, or the object would keep growing.
+            if count(&subtree) < 200 {
+                *target = subtree;
             }
         }
-        4 => match some(random, object) {
+        4 => match random_node(rng, object) {
             Value::Object(fields) if !fields.is_empty() => {
-                let name = random
+                let name = rng
                     .pick(&fields.keys().cloned().collect::<Vec<_>>())
                     .clone();
                 fields.remove(&name);
             }
             Value::Array(items) if !items.is_empty() => {
-                items.remove(random.below(items.len()));
+                items.remove(rng.below(items.len()));
             }
             other => *other = Value::Null,
         },
-        5 => match some(random, object) {
+        5 => match random_node(rng, object) {
             Value::Object(fields) if !fields.is_empty() => {
-                let name = random
+                let name = rng
                     .pick(&fields.keys().cloned().collect::<Vec<_>>())
                     .clone();
                 let value = fields.remove(&name).unwrap_or_default();
-                let other = match random.below(3) {
+                let other = match rng.below(3) {
                     0 => name.to_uppercase(),
                     1 => format!("{name}x"),
-                    _ => odd(random).to_string(),
+                    _ => edge_case(rng).to_string(),
                 };
                 fields.insert(other, value);
             }
             Value::Array(items) if !items.is_empty() => {
-                let item = random.pick(items).clone();
+                let item = rng.pick(items).clone();
                 items.push(item);
             }
             other => *other = json!([other.clone()]),
         },
         6 => {
-            let value = odd(random);
-            if let Value::Object(fields) = some(random, object) {
+            let value = edge_case(rng);
+            if let Value::Object(fields) = random_node(rng, object) {
                 let names = [
                     "metadata",
                     "spec",
@@ -235,18 +235,18 @@ fn change_tree(random: &mut Random, object: &mut Value) {
                     "",
                     "$patch",
                 ];
-                fields.insert((*random.pick(&names)).to_owned(), value);
+                fields.insert((*rng.pick(&names)).to_owned(), value);
             }
         }
         _ => {
-            let depth = *random.pick(&[5, 90, 120]);
+            let depth = *rng.pick(&[5, 90, 120]);
             let deep = (0..depth).fold(json!(1), |inner, _| json!([inner]));
-            *some(random, object) = deep;
+            *random_node(rng, object) = deep;
         }
     }
 }
 
-fn change_bytes(random: &mut Random, bytes: &mut Vec<u8>) {
+fn mutate_bytes(rng: &mut Rng, bytes: &mut Vec<u8>) {
     let tokens: [&[u8]; 24] = [
         b"{",
         b"}",
@@ -276,10 +276,10 @@ fn change_bytes(random: &mut Random, bytes: &mut Vec<u8>) {
     if bytes.is_empty() {
         return;
     }
-    let at = random.below(bytes.len());
-    let end = (at + 1 + random.below(20)).min(bytes.len());
-    match random.below(6) {
-        0 => bytes[at] ^= 1 << random.below(8),
+    let at = rng.below(bytes.len());
+    let end = (at + 1 + rng.below(20)).min(bytes.len());
+    match rng.below(6) {
+        0 => bytes[at] ^= 1 << rng.below(8),
         1 => {
             bytes.drain(at..end);
         }
@@ -289,13 +289,13 @@ fn change_bytes(random: &mut Random, bytes: &mut Vec<u8>) {
         }
         3 => bytes.truncate(at),
         _ => {
-            let token = random.pick(&tokens).to_vec();
+            let token = rng.pick(&tokens).to_vec();
             bytes.splice(at..at, token);
         }
     }
 }
 
-/// Block style, as people write it. What is not a plain word is written as in JSON.
+/// Writes block-style YAML. Scalars other than plain words are written as JSON.
 fn yaml(value: &Value, indent: usize, out: &mut String) {
     let start = |out: &mut String| {
         out.push('\n');
@@ -337,7 +337,7 @@ fn scalar(value: &Value) -> String {
     }
 }
 
-/// A copy of an object with another name.
+/// Returns a copy of an object with a different name.
 pub(crate) fn named(object: &Value, name: &str) -> Value {
     let mut object = object.clone();
     if let Some(metadata) = object["metadata"].as_object_mut() {

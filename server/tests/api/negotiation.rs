@@ -1,21 +1,21 @@
-//! The formats of answers and of request bodies.
+//! Content negotiation for responses and request bodies.
 
 use std::io::Read as _;
 
 use flate2::read::GzDecoder;
 use serde_json::json;
 
-use super::shared::{Api, CONFIG_MAPS, DEPLOYMENTS, config_map};
-use super::wire::{Request, YAML, get, post};
+use super::harness::{Api, CONFIG_MAPS, DEPLOYMENTS, config_map};
+use super::http_client::{Request, YAML, get, post};
 
 const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json;as=Table;v=v1beta1;g=meta.k8s.io,application/json";
 const METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1";
 const METADATA_LIST: &str = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
-const THERE: &str = "/api/v1/namespaces/default/configmaps/there";
+const EXISTING: &str = "/api/v1/namespaces/default/configmaps/there";
 
-/// What kubectl and others accept, and the kind of the answer for one object.
+/// Accept headers sent by kubectl and other clients, and the kind returned for a single object.
 #[test]
-fn the_first_accepted_form_that_can_be_served_wins() {
+fn first_supported_media_type_wins() {
     let api = Api::shared();
     for (accept, kind) in [
         ("application/json", "ConfigMap"),
@@ -40,15 +40,15 @@ fn the_first_accepted_form_that_can_be_served_wins() {
         (METADATA, "PartialObjectMetadata"),
         ("text/html, application/json", "ConfigMap"),
     ] {
-        let answer = api.send(&get(THERE).accept(accept));
-        assert_eq!(answer.ok(200)["kind"], kind, "{accept}");
+        let response = api.send(&get(EXISTING).accept(accept));
+        assert_eq!(response.ok(200)["kind"], kind, "{accept}");
         assert_eq!(
-            answer.header("content-type"),
+            response.header("content-type"),
             Some("application/json"),
             "{accept}"
         );
     }
-    assert_eq!(api.send(&get(THERE)).ok(200)["kind"], "ConfigMap");
+    assert_eq!(api.send(&get(EXISTING)).ok(200)["kind"], "ConfigMap");
 }
 
 #[test]
@@ -60,9 +60,9 @@ fn an_unsupported_media_type_is_not_acceptable() {
         "application/json;as=Unknown;v=v1;g=meta.k8s.io",
         "image/*",
     ] {
-        for path in [THERE, CONFIG_MAPS] {
-            let answer = api.send(&get(path).accept(accept));
-            answer.refuses_with(
+        for path in [EXISTING, CONFIG_MAPS] {
+            let response = api.send(&get(path).accept(accept));
+            response.assert_error_contains(
                 406,
                 "NotAcceptable",
                 "only the following media types are accepted: application/json, application/vnd.kubernetes.protobuf",
@@ -108,7 +108,7 @@ fn lists_can_be_returned_as_tables_or_as_metadata() {
             .is_none_or(serde_json::Value::is_null)
     );
     api.send(&get(format!("{path}?includeObject=Foo")).accept(TABLE))
-        .refuses_with(400, "BadRequest", "");
+        .assert_error_contains(400, "BadRequest", "");
 
     let metadata = api.send(&get(path.as_str()).accept(METADATA_LIST)).ok(200);
     assert_eq!(
@@ -122,9 +122,9 @@ fn lists_can_be_returned_as_tables_or_as_metadata() {
     assert_eq!(metadata["items"][0].get("data"), None);
 }
 
-/// The answer to a write can be a table or metadata, too.
+/// The response to a write can also be a table or metadata only.
 #[test]
-fn writes_are_answered_in_the_requested_form() {
+fn write_responses_use_the_requested_media_type() {
     let api = Api::shared();
     let path = api.namespace("written-forms");
     let table = api
@@ -143,8 +143,8 @@ fn writes_are_answered_in_the_requested_form() {
 #[test]
 fn errors_are_json_even_if_a_table_is_requested() {
     let api = Api::shared();
-    let answer = api.send(&get(format!("{CONFIG_MAPS}/none")).accept(TABLE));
-    answer.refuses(404, "NotFound", "configmaps \"none\" not found");
+    let response = api.send(&get(format!("{CONFIG_MAPS}/none")).accept(TABLE));
+    response.assert_error(404, "NotFound", "configmaps \"none\" not found");
 }
 
 #[test]
@@ -164,18 +164,18 @@ fn a_body_may_be_yaml() {
     let text = "# a comment\napiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: a\ndata:\n  text: |\n    two\n    lines\n  quoted: '5'\n";
     for (name, media) in [("a", YAML), ("b", "application/yaml; charset=utf-8")] {
         let text = text.replace("name: a", &format!("name: {name}"));
-        let made = api
+        let created = api
             .send(&Request::new("POST", path.as_str()).with(media, text))
             .ok(201);
         assert_eq!(
-            made["data"],
+            created["data"],
             json!({ "text": "two\nlines\n", "quoted": "5" })
         );
     }
 }
 
 #[test]
-fn long_answers_are_compressed_if_the_client_accepts_gzip() {
+fn large_responses_are_compressed_if_the_client_accepts_gzip() {
     let api = Api::shared();
     let path = api.namespace("gzip");
     let mut object = config_map("a");
@@ -183,20 +183,20 @@ fn long_answers_are_compressed_if_the_client_accepts_gzip() {
     api.create(&path, &object);
     let plain = api.send(&get(format!("{path}/a")));
     assert_eq!(plain.header("content-encoding"), None);
-    let packed = api.send(&get(format!("{path}/a")).header("accept-encoding", "deflate, gzip"));
-    assert_eq!(packed.header("content-encoding"), Some("gzip"));
-    assert!(packed.body.len() < 20_000);
-    let mut unpacked = Vec::new();
-    GzDecoder::new(packed.body.as_slice())
-        .read_to_end(&mut unpacked)
+    let compressed = api.send(&get(format!("{path}/a")).header("accept-encoding", "deflate, gzip"));
+    assert_eq!(compressed.header("content-encoding"), Some("gzip"));
+    assert!(compressed.body.len() < 20_000);
+    let mut decompressed = Vec::new();
+    GzDecoder::new(compressed.body.as_slice())
+        .read_to_end(&mut decompressed)
         .unwrap();
-    assert_eq!(unpacked, plain.body);
-    let short = api.send(&get(THERE).header("accept-encoding", "gzip"));
+    assert_eq!(decompressed, plain.body);
+    let short = api.send(&get(EXISTING).header("accept-encoding", "gzip"));
     assert_eq!(short.header("content-encoding"), None);
 }
 
 #[test]
-fn pages_of_other_sites_can_neither_read_nor_write() {
+fn cross_site_requests_are_forbidden() {
     let api = Api::shared();
     let object = config_map("from-a-page");
     for (name, value) in [
@@ -204,11 +204,11 @@ fn pages_of_other_sites_can_neither_read_nor_write() {
         ("origin", "http://evil.example"),
         ("host", "evil.example"),
     ] {
-        let read = api.send(&get(THERE).header(name, value));
+        let read = api.send(&get(EXISTING).header(name, value));
         let written = api.send(&post(CONFIG_MAPS, &object).header(name, value));
-        for answer in [read, written] {
-            assert_eq!(answer.status, 403, "{name}: {}", answer.text());
-            assert_eq!(answer.json()["reason"], "Forbidden");
+        for response in [read, written] {
+            assert_eq!(response.status, 403, "{name}: {}", response.text());
+            assert_eq!(response.json()["reason"], "Forbidden");
         }
     }
     let written = api.send(&get(format!("{CONFIG_MAPS}/from-a-page")));

@@ -1,5 +1,5 @@
-//! Small operators on public client libraries, against the real binary over https: the programs in `operators/`.
-//! Each run does one task in its own namespace, and reports what differs from kube-apiserver.
+//! Runs the small operators in `operators/`, which use public client libraries, against the server binary over HTTPS.
+//! Each run performs one task in its own namespace and reports any deviation from kube-apiserver.
 
 use std::fs::File;
 use std::path::Path;
@@ -10,31 +10,31 @@ use std::time::Duration;
 
 use holdfast_testkit::{Node, free_port, retry};
 
-/// Tasks at the same time.
+/// Number of tasks that run concurrently.
 const WORKERS: usize = 2;
 
 /// How long one task may take.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TASK_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The tests of this file need the whole machine, so they run one after the other: elections depend on time.
-static MACHINE: Mutex<()> = Mutex::new(());
+/// Serializes the tests in this file. Each needs the whole machine, because leader elections are timing-sensitive.
+static SERIAL: Mutex<()> = Mutex::new(());
 
-/// A program in Python, with the libraries that it needs.
+/// Returns the command for a Python program, with its dependencies on the path.
 fn python(program: &str) -> Command {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("operators");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("operators");
     let mut command = Command::new("python3");
     command
-        .arg(folder.join(program))
+        .arg(dir.join(program))
         .env("PYTHONPATH", holdfast_testkit::tool("python-clients"))
         .env("PYTHONDONTWRITEBYTECODE", "1");
     command
 }
 
-/// Runs one task of a program; the error has what it printed.
-fn does(mut program: Command, work: &str, kubeconfig: &Path, log: &Path) -> Result<(), String> {
+/// Runs one task of a program. The error contains the program's output.
+fn run_task(mut program: Command, task: &str, kubeconfig: &Path, log: &Path) -> Result<(), String> {
     let file = File::create(log).unwrap();
     let mut child = program
-        .arg(work)
+        .arg(task)
         .env("KUBECONFIG", kubeconfig)
         .env("RUST_BACKTRACE", "0")
         .stdin(Stdio::null())
@@ -42,54 +42,56 @@ fn does(mut program: Command, work: &str, kubeconfig: &Path, log: &Path) -> Resu
         .stderr(file)
         .spawn()
         .map_err(|error| format!("{program:?}: {error}"))?;
-    let why = match retry(PATIENCE, || child.try_wait().unwrap()) {
+    let error = match retry(TASK_TIMEOUT, || child.try_wait().unwrap()) {
         Ok(status) if status.success() => return Ok(()),
         Ok(status) => status.to_string(),
         Err(()) => {
             child.kill().unwrap();
             child.wait().unwrap();
-            format!("it did not end in {PATIENCE:?}")
+            format!("timed out after {TASK_TIMEOUT:?}")
         }
     };
     let printed = std::fs::read(log).unwrap();
     let printed = String::from_utf8_lossy(&printed);
-    Err(format!("{work}: {why}\n{printed}"))
+    Err(format!("{task}: {error}\n{printed}"))
 }
 
-/// Runs all tasks of a program with one node, and panics with all failures.
-fn works(program: impl Fn() -> Command + Sync, works: &[&str]) {
-    let _machine = MACHINE.lock().unwrap_or_else(|held| held.into_inner());
-    let folder = tempfile::tempdir().unwrap();
+/// Runs all tasks of a program against one node, and panics with all failures.
+fn run_tasks(program: impl Fn() -> Command + Sync, tasks: &[&str]) {
+    let _serial = SERIAL
+        .lock()
+        .unwrap_or_else(|poisoned| poisoned.into_inner());
+    let dir = tempfile::tempdir().unwrap();
     let url = format!("https://127.0.0.1:{}", free_port());
-    let node = Node::start_with(&folder.path().join("data"), &["--listen-api-urls", &url]);
+    let node = Node::start_with(&dir.path().join("data"), &["--listen-api-urls", &url]);
     let kubeconfig = node.data_dir.join("admin.kubeconfig");
     let next = AtomicUsize::new(0);
     let failures = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
         for _ in 0..WORKERS {
             scope.spawn(|| {
-                while let Some(work) = works.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    let log = folder.path().join(work);
-                    if let Err(why) = does(program(), work, &kubeconfig, &log) {
-                        failures.lock().unwrap().push(why);
+                while let Some(task) = tasks.get(next.fetch_add(1, Ordering::Relaxed)) {
+                    let log = dir.path().join(task);
+                    if let Err(error) = run_task(program(), task, &kubeconfig, &log) {
+                        failures.lock().unwrap().push(error);
                     }
                 }
             });
         }
     });
     let failures = failures.into_inner().unwrap();
-    let (failed, all) = (failures.len(), works.len());
+    let (failed, all) = (failures.len(), tasks.len());
     assert!(
         failures.is_empty(),
-        "{failed} of {all} works failed\n\n{}",
+        "{failed} of {all} tasks failed\n\n{}",
         failures.join("\n")
     );
 }
 
 #[test]
 fn kube_rs_works() {
-    works(
-        || Command::new(holdfast_testkit::built("kube-rs-check")),
+    run_tasks(
+        || Command::new(holdfast_testkit::workspace_binary("kube-rs-check")),
         &[
             "watchers",
             "controller",
@@ -107,7 +109,7 @@ fn kube_rs_works() {
 #[test]
 #[ignore = "make test-long PARTS=clients"]
 fn client_go_works() {
-    works(
+    run_tasks(
         || Command::new(holdfast_testkit::tool("client-go-check")),
         &[
             "lists",
@@ -126,7 +128,7 @@ fn client_go_works() {
 #[test]
 #[ignore = "make test-long PARTS=clients"]
 fn the_python_client_works() {
-    works(
+    run_tasks(
         || python("python_client.py"),
         &[
             "lease_election,objects,finalizers,owners,patches,lists",
@@ -138,7 +140,7 @@ fn the_python_client_works() {
 #[test]
 #[ignore = "make test-long PARTS=clients"]
 fn kopf_works() {
-    works(
+    run_tasks(
         || python("kopf_operator.py"),
         &["config_maps", "deployments"],
     );

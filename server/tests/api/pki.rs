@@ -1,4 +1,4 @@
-//! The API's certificate folder may come from another tool.
+//! The API server's certificate directory may have been created by another tool.
 
 use std::path::Path;
 use std::process::Command;
@@ -6,21 +6,21 @@ use std::process::Command;
 use holdfast_testkit::Node;
 use tempfile::TempDir;
 
-use crate::relay;
-use crate::shared::Api;
-use crate::wire::{Connection, get};
+use crate::harness::Api;
+use crate::http_client::{Connection, get};
+use crate::tls_proxy;
 
-fn openssl(folder: &Path, words: &str) {
+fn openssl(dir: &Path, arguments: &str) {
     let output = Command::new("openssl")
-        .args(words.split(' '))
-        .current_dir(folder)
+        .args(arguments.split(' '))
+        .current_dir(dir)
         .output()
         .unwrap();
     assert!(output.status.success(), "{output:?}");
 }
 
 #[test]
-fn a_ca_key_of_kubeadm_is_used_as_it_is() {
+fn kubeadm_ca_key_is_used_unchanged() {
     for (generate, label) in [
         ("genrsa -traditional -out ca.key 2048", "RSA PRIVATE KEY"),
         (
@@ -28,8 +28,8 @@ fn a_ca_key_of_kubeadm_is_used_as_it_is() {
             "EC PRIVATE KEY",
         ),
     ] {
-        let folder = TempDir::new().unwrap();
-        let pki = folder.path().join("pki");
+        let dir = TempDir::new().unwrap();
+        let pki = dir.path().join("pki");
         std::fs::create_dir(&pki).unwrap();
         openssl(&pki, generate);
         openssl(
@@ -38,8 +38,8 @@ fn a_ca_key_of_kubeadm_is_used_as_it_is() {
         );
         let key = std::fs::read_to_string(pki.join("ca.key")).unwrap();
         assert!(key.contains(label));
-        let api = Api::start_in(folder, &[]);
-        let admin = relay::open(&api.secure, &pki, Some("admin"));
+        let api = Api::start_in(dir, &[]);
+        let admin = tls_proxy::open(&api.secure, &pki, Some("admin"));
         Connection::open(&admin)
             .unwrap()
             .call(&get("/api/v1/secrets"))
@@ -50,17 +50,13 @@ fn a_ca_key_of_kubeadm_is_used_as_it_is() {
 }
 
 #[test]
-fn an_unreadable_key_is_kept_and_nobody_is_advised_to_delete_it() {
-    let folder = Api::start().stop();
-    let pki = folder.path().join("pki");
+fn unreadable_ca_key_is_kept_and_the_error_does_not_suggest_deleting_it() {
+    let dir = Api::start().stop();
+    let pki = dir.path().join("pki");
     std::fs::remove_file(pki.join("admin.crt")).unwrap();
     std::fs::write(pki.join("ca.key"), "damaged").unwrap();
-    let (code, log) = Node::launch(
-        &[],
-        folder.path(),
-        &["--listen-api-urls=https://127.0.0.1:0"],
-    )
-    .wait();
+    let (code, log) =
+        Node::launch(&[], dir.path(), &["--listen-api-urls=https://127.0.0.1:0"]).wait();
     let error = log.last().unwrap();
     assert!(
         code == Some(1) && error.contains("ca.key") && error.contains("backup"),

@@ -1,5 +1,5 @@
-//! Encodes objects as protobuf, with the table that the server decodes them with. A value whose type is not that of the
-//! table is written with its own type.
+//! Encodes objects as protobuf, using the same field table as the server's decoder. A value whose type does not match
+//! the table is encoded according to its own type.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -13,19 +13,19 @@ const TABLE: &str = include_str!("../../machinery/data/protobuf.txt");
 struct Field {
     number: u64,
     name: &'static str,
-    kept: &'static str,
-    /// The type; a message has its package in front.
-    of: String,
+    label: &'static str,
+    /// The field's type. Message types are qualified with their package.
+    type_name: String,
 }
 
 fn messages() -> &'static HashMap<String, Vec<Field>> {
     static MESSAGES: LazyLock<HashMap<String, Vec<Field>>> = LazyLock::new(|| {
         let mut messages: HashMap<String, Vec<Field>> = HashMap::new();
         let (mut package, mut message) = ("", String::new());
-        let plain = ["bool", "int32", "int64", "float64", "string", "bytes"];
-        let full = |package: &str, name: &str| {
-            let is_full = name.contains('.') || plain.contains(&name);
-            if is_full {
+        let scalars = ["bool", "int32", "int64", "float64", "string", "bytes"];
+        let qualify = |package: &str, name: &str| {
+            let is_qualified = name.contains('.') || scalars.contains(&name);
+            if is_qualified {
                 name.to_owned()
             } else {
                 format!("{package}.{name}")
@@ -35,15 +35,15 @@ fn messages() -> &'static HashMap<String, Vec<Field>> {
             match line.split(' ').collect::<Vec<_>>()[..] {
                 ["package", name] => package = name,
                 ["message", name] => {
-                    message = full(package, name);
+                    message = qualify(package, name);
                     messages.entry(message.clone()).or_default();
                 }
-                [number, name, kept, of, ..] if number.parse::<u64>().is_ok() => {
+                [number, name, label, type_name, ..] if number.parse::<u64>().is_ok() => {
                     messages.entry(message.clone()).or_default().push(Field {
                         number: number.parse().unwrap(),
                         name,
-                        kept,
-                        of: full(package, of),
+                        label,
+                        type_name: qualify(package, type_name),
                     });
                 }
                 _ => {}
@@ -54,7 +54,7 @@ fn messages() -> &'static HashMap<String, Vec<Field>> {
     &MESSAGES
 }
 
-/// The body for an object that names its kind.
+/// Encodes an object, which must have `apiVersion` and `kind`, as a request body.
 pub(crate) fn encode(object: &Value) -> Vec<u8> {
     let text = |name: &str| object[name].as_str().unwrap_or_default();
     let (version, kind) = (text("apiVersion"), text("kind"));
@@ -121,34 +121,34 @@ fn message(name: &str, value: &Value, out: &mut Vec<u8>) {
 
 fn fields(name: &str, object: &Value, out: &mut Vec<u8>) {
     for field in messages().get(name).into_iter().flatten() {
-        if field.kept == "inline" {
+        if field.label == "inline" {
             let mut inner = Vec::new();
-            fields(&field.of, object, &mut inner);
+            fields(&field.type_name, object, &mut inner);
             bytes(field.number, &inner, out);
             continue;
         }
-        match (field.kept, object.get(field.name)) {
+        match (field.label, object.get(field.name)) {
             (_, None | Some(Value::Null)) => {}
             ("list", Some(Value::Array(items))) => {
                 for item in items {
-                    one(field.number, &field.of, item, out);
+                    encode_value(field.number, &field.type_name, item, out);
                 }
             }
             ("map", Some(Value::Object(entries))) => {
                 for (key, value) in entries {
                     let mut entry = Vec::new();
                     bytes(1, key.as_bytes(), &mut entry);
-                    one(2, &field.of, value, &mut entry);
+                    encode_value(2, &field.type_name, value, &mut entry);
                     bytes(field.number, &entry, out);
                 }
             }
-            (_, Some(value)) => one(field.number, &field.of, value, out),
+            (_, Some(value)) => encode_value(field.number, &field.type_name, value, out),
         }
     }
 }
 
-fn one(number: u64, of: &str, value: &Value, out: &mut Vec<u8>) {
-    match (of, value) {
+fn encode_value(number: u64, type_name: &str, value: &Value, out: &mut Vec<u8>) {
+    match (type_name, value) {
         ("bytes", Value::String(text)) => {
             let decoded = STANDARD.decode(text);
             bytes(number, &decoded.unwrap_or_default(), out);

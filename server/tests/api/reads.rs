@@ -1,16 +1,16 @@
-//! Which version of an object or a list a reader gets, and lists in pages.
+//! resourceVersion semantics of gets and lists, and pagination.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Value, json};
 
-use super::shared::{Api, CONFIG_MAPS, PODS, config_map, pod, rules};
-use super::wire::{MERGE, delete, get, patch, put};
+use super::harness::{Api, CONFIG_MAPS, PODS, config_map, error_tests, pod};
+use super::http_client::{MERGE, delete, get, patch, put};
 
-const THERE: &str = "/api/v1/namespaces/default/configmaps/there";
-const NONE_OF_THE_SERVERS: &str = "eyJ2IjoibWV0YS5rOHMuaW8vdjIiLCJydiI6NSwic3RhcnQiOiJhIn0";
+const EXISTING: &str = "/api/v1/namespaces/default/configmaps/there";
+const FOREIGN_TOKEN: &str = "eyJ2IjoibWV0YS5rOHMuaW8vdjIiLCJydiI6NSwic3RhcnQiOiJhIn0";
 
-fn list(query: &str) -> super::wire::Request {
+fn list(query: &str) -> super::http_client::Request {
     get(format!("{CONFIG_MAPS}?{query}"))
 }
 
@@ -18,22 +18,22 @@ fn options(text: &str) -> String {
     format!("ListOptions.meta.k8s.io \"\" is invalid: {text}")
 }
 
-rules! {
-    a_match_without_a_version_is_invalid: list("resourceVersionMatch=Exact")
+error_tests! {
+    exact_match_without_a_version_is_invalid: list("resourceVersionMatch=Exact")
         => 422 "Invalid" &options("resourceVersionMatch: Forbidden: resourceVersionMatch is forbidden unless resourceVersion is provided");
-    a_match_not_older_without_a_version_is_invalid: list("resourceVersionMatch=NotOlderThan")
+    not_older_than_without_a_version_is_invalid: list("resourceVersionMatch=NotOlderThan")
         => 422 "Invalid" &options("resourceVersionMatch: Forbidden: resourceVersionMatch is forbidden unless resourceVersion is provided");
-    an_exact_match_of_any_version_is_invalid: list("resourceVersionMatch=Exact&resourceVersion=0")
+    exact_match_of_version_0_is_invalid: list("resourceVersionMatch=Exact&resourceVersion=0")
         => 422 "Invalid" &options("resourceVersionMatch: Forbidden: resourceVersionMatch \"exact\" is forbidden for resourceVersion \"0\"");
-    a_match_that_there_is_not_is_invalid: list("resourceVersionMatch=Foo&resourceVersion=1")
+    unknown_resource_version_match_is_invalid: list("resourceVersionMatch=Foo&resourceVersion=1")
         => 422 "Invalid" &options("resourceVersionMatch: Unsupported value: \"Foo\": supported values: \"Exact\", \"NotOlderThan\", \"\"");
-    initial_events_of_a_list_are_invalid: list("sendInitialEvents=true")
+    send_initial_events_on_a_list_is_invalid: list("sendInitialEvents=true")
         => 422 "Invalid" &options("sendInitialEvents: Forbidden: sendInitialEvents is forbidden for list");
-    a_version_beside_a_token_is_a_bad_request: list(&format!("resourceVersion=5&continue={}", token("there\0", 5)))
+    resource_version_with_a_continue_token_is_a_bad_request: list(&format!("resourceVersion=5&continue={}", token("there\0", 5)))
         => 400 "BadRequest" "specifying resource version is not allowed when using continue";
-    a_limit_that_is_no_number_is_a_bad_request: list("limit=abc")
+    non_numeric_limit_is_a_bad_request: list("limit=abc")
         => 400 "BadRequest" "strconv.ParseInt: parsing \"abc\": invalid syntax";
-    a_timeout_that_is_no_number_is_a_bad_request: list("timeoutSeconds=abc")
+    non_numeric_timeout_is_a_bad_request: list("timeoutSeconds=abc")
         => 400 "BadRequest" "strconv.ParseInt: parsing \"abc\": invalid syntax";
 }
 
@@ -45,10 +45,10 @@ fn token(start: &str, revision: i64) -> String {
 #[test]
 fn a_read_at_a_non_numeric_version_is_invalid() {
     let api = Api::shared();
-    for path in [THERE, CONFIG_MAPS] {
+    for path in [EXISTING, CONFIG_MAPS] {
         for version in ["abc", "-1", "1.5", "99999999999999999999"] {
-            let answer = api.send(&get(format!("{path}?resourceVersion={version}")));
-            let details = answer.refuses_with(
+            let response = api.send(&get(format!("{path}?resourceVersion={version}")));
+            let details = response.assert_error_contains(
                 422,
                 "Invalid",
                 &format!("resourceVersion: Invalid value: {version:?}: strconv.ParseUint"),
@@ -59,12 +59,12 @@ fn a_read_at_a_non_numeric_version_is_invalid() {
 }
 
 #[test]
-fn a_token_that_the_server_did_not_make_is_a_bad_request() {
+fn forged_continue_token_is_a_bad_request() {
     let api = Api::shared();
     let tokens = [
         "x".to_owned(),
         "%25%25".to_owned(),
-        NONE_OF_THE_SERVERS.to_owned(),
+        FOREIGN_TOKEN.to_owned(),
         token("", 5),
         token("a", 0),
         token("../../secrets", 5),
@@ -74,15 +74,20 @@ fn a_token_that_the_server_did_not_make_is_a_bad_request() {
         URL_SAFE_NO_PAD.encode([0xff, 0xfe]),
     ];
     for token in tokens {
-        let answer = api.send(&list(&format!("limit=2&continue={token}")));
-        assert_eq!((answer.status, &token), (400, &token), "{}", answer.text());
-        answer.refuses_with(400, "BadRequest", "continue key is not valid");
+        let response = api.send(&list(&format!("limit=2&continue={token}")));
+        assert_eq!(
+            (response.status, &token),
+            (400, &token),
+            "{}",
+            response.text()
+        );
+        response.assert_error_contains(400, "BadRequest", "continue key is not valid");
     }
     let matched = api.send(&list(&format!(
         "resourceVersionMatch=Exact&resourceVersion=5&continue={}",
         token("a", 5)
     )));
-    matched.refuses_with(
+    matched.assert_error_contains(
         422,
         "Invalid",
         "resourceVersionMatch is forbidden when continue is provided",
@@ -93,14 +98,14 @@ fn a_token_that_the_server_did_not_make_is_a_bad_request() {
 fn a_read_at_a_future_version_times_out_with_a_retry_delay() {
     let api = Api::shared();
     for path in [
-        format!("{THERE}?resourceVersion=99999999"),
+        format!("{EXISTING}?resourceVersion=99999999"),
         format!("{CONFIG_MAPS}?resourceVersion=99999999"),
         format!("{CONFIG_MAPS}?resourceVersion=99999999&resourceVersionMatch=NotOlderThan"),
         format!("{CONFIG_MAPS}?resourceVersion=99999999&resourceVersionMatch=Exact"),
         format!("{CONFIG_MAPS}?resourceVersion=99999999&limit=1"),
     ] {
-        let answer = api.send(&get(path));
-        let details = answer.refuses_with(
+        let response = api.send(&get(path));
+        let details = response.assert_error_contains(
             504,
             "Timeout",
             "Timeout: Too large resource version: 99999999, current: ",
@@ -111,11 +116,11 @@ fn a_read_at_a_future_version_times_out_with_a_retry_delay() {
             details,
             json!({ "causes": [cause], "retryAfterSeconds": 1 })
         );
-        assert_eq!(answer.header("retry-after"), Some("1"));
+        assert_eq!(response.header("retry-after"), Some("1"));
     }
 }
 
-/// An object that changes, and the revisions at which it did.
+/// An object and the resource versions of its two writes.
 struct History {
     path: String,
     first: String,
@@ -123,7 +128,7 @@ struct History {
 }
 
 impl History {
-    fn make(api: &Api, namespace: &str) -> Self {
+    fn create(api: &Api, namespace: &str) -> Self {
         let path = api.namespace(namespace);
         let version = |object: &Value| {
             object["metadata"]["resourceVersion"]
@@ -156,7 +161,7 @@ fn a_get_returns_the_newest_version_even_if_an_older_one_is_given() {
         path,
         first,
         second,
-    } = History::make(&api, "get-versions");
+    } = History::create(&api, "get-versions");
     for query in [
         "".to_owned(),
         "?resourceVersion=0".to_owned(),
@@ -172,13 +177,13 @@ fn a_get_returns_the_newest_version_even_if_an_older_one_is_given() {
 }
 
 #[test]
-fn the_parameters_of_a_list_choose_its_version() {
+fn list_options_select_the_resource_version() {
     let api = Api::shared();
     let History {
         path,
         first,
         second,
-    } = History::make(&api, "list-versions");
+    } = History::create(&api, "list-versions");
     let read = |query: String| {
         let list = api.read(&format!("{path}?{query}"));
         let count = list["items"]
@@ -225,7 +230,7 @@ fn the_parameters_of_a_list_choose_its_version() {
         read(exactly(&second)),
         ("new".to_owned(), 1, second.clone())
     );
-    // With a limit, a version means exactly this version.
+    // With a limit, a resourceVersion implies an exact match.
     assert_eq!(
         read(format!("resourceVersion={first}&limit=5")),
         ("value".to_owned(), 1, first.clone())
@@ -245,7 +250,7 @@ fn all_pages_show_one_revision_and_the_number_of_remaining_items() {
     let first = api.read(&format!("{path}?limit=3"));
     assert_eq!(first["metadata"]["remainingItemCount"], 4);
     let version = &first["metadata"]["resourceVersion"];
-    // The other pages do not show these changes.
+    // Later pages must not reflect these changes.
     api.create(&path, &object("s99"));
     api.send(&delete(format!("{path}/s5"))).ok(200);
     let mut names = Vec::new();
@@ -273,7 +278,7 @@ fn all_pages_show_one_revision_and_the_number_of_remaining_items() {
     assert_eq!(pages, 3);
     assert_eq!(names, ["s0", "s1", "s2", "s3", "s4", "s5", "s6"]);
     assert_eq!(page["metadata"].get("remainingItemCount"), None);
-    // The rest in one page.
+    // Fetch the remainder in one page.
     let token = first["metadata"]["continue"].as_str().unwrap();
     assert_eq!(
         api.read(&format!("{path}?continue={token}"))["items"]
@@ -374,10 +379,10 @@ fn lists_are_selected_by_labels_and_fields() {
 }
 
 #[test]
-fn the_pods_of_a_node_are_those_that_are_there_now() {
+fn list_by_node_name_reflects_the_current_pods() {
     let api = Api::shared();
     let pods = api.namespace("on-nodes").replace("configmaps", "pods");
-    let place = |name: &str, node: &str| {
+    let create_on_node = |name: &str, node: &str| {
         let mut one = pod(name);
         one["spec"]["nodeName"] = json!(node);
         api.create(&pods, &one);
@@ -396,11 +401,11 @@ fn the_pods_of_a_node_are_those_that_are_there_now() {
         let names = items.map(|item| item["metadata"]["name"].as_str().unwrap().to_owned());
         names.collect()
     };
-    // The first list may look at all pods. Later ones know where to look.
+    // The first list may scan all pods. Later ones use the index.
     for _ in 0..5 {
-        place("a", "on-1");
-        place("b", "on-1");
-        place("c", "on-2");
+        create_on_node("a", "on-1");
+        create_on_node("b", "on-1");
+        create_on_node("c", "on-2");
         assert_eq!(names(&list("on-1")), ["a", "b"]);
         assert_eq!(names(&list("on-1,metadata.name%21%3Da")), ["b"]);
         assert_eq!(names(&list("on-2")), ["c"]);
@@ -408,13 +413,13 @@ fn the_pods_of_a_node_are_those_that_are_there_now() {
         assert_eq!(names(&first), ["a"]);
         let token = first["metadata"]["continue"].as_str().unwrap();
         remove("b");
-        // A list goes on as it began.
+        // A paginated list continues at the revision of its first page.
         assert_eq!(
             names(&list(&format!("on-1&limit=1&continue={token}"))),
             ["b"]
         );
         remove("a");
-        place("a", "on-2");
+        create_on_node("a", "on-2");
         assert!(names(&list("on-1")).is_empty());
         assert_eq!(names(&list("on-2")), ["a", "c"]);
         remove("a");
@@ -423,15 +428,15 @@ fn the_pods_of_a_node_are_those_that_are_there_now() {
 }
 
 #[test]
-fn the_next_page_of_a_nodes_pods_begins_where_the_last_one_ended() {
-    // Nobody else writes to this server, so both pages show the newest state.
+fn list_by_node_name_paginates_without_gaps() {
+    // This server has no other writers, so both pages show the latest state.
     let api = Api::start();
     for name in ["a", "b"] {
         let mut one = pod(name);
         one["spec"]["nodeName"] = json!("n");
         api.create(PODS, &one);
     }
-    // The first list may look at all pods. Later ones know where to look.
+    // The first list may scan all pods. Later ones use the index.
     for _ in 0..5 {
         let (mut names, mut token) = (Vec::new(), String::new());
         while names.len() < 5 {
@@ -454,7 +459,7 @@ fn percent_encoded_names_are_decoded() {
         api.read(&format!("{CONFIG_MAPS}/%74here"))["metadata"]["name"],
         "there"
     );
-    api.send(&get(format!("{CONFIG_MAPS}/a%2Fb"))).refuses(
+    api.send(&get(format!("{CONFIG_MAPS}/a%2Fb"))).assert_error(
         404,
         "NotFound",
         "configmaps \"a/b\" not found",
@@ -464,16 +469,16 @@ fn percent_encoded_names_are_decoded() {
     )));
     assert!(odd.status == 404 || odd.status == 400, "{}", odd.text());
     api.send(&get(format!("{CONFIG_MAPS}/%ff")))
-        .refuses_with(404, "NotFound", "");
+        .assert_error_contains(404, "NotFound", "");
     let strange = put(format!("{CONFIG_MAPS}/a%2Fb"), &config_map("a/b"));
     assert!(matches!(api.send(&strange).status, 404 | 422));
 }
 
-/// Compaction, on a node of its own: other tests still need the history of the shared node.
+/// Uses a dedicated node, because other tests need the history of the shared one.
 #[test]
-fn requests_for_a_compacted_version_are_refused_as_expired() {
+fn requests_for_a_compacted_version_are_rejected_as_expired() {
     let api = Api::start();
-    let History { path, first, .. } = History::make(&api, "compacted");
+    let History { path, first, .. } = History::create(&api, "compacted");
     let page = api.read(&format!("{path}?limit=1"));
     let token = page["metadata"]["continue"].as_str().unwrap();
     let current: i64 = api.create(&path, &config_map("later"))["metadata"]["resourceVersion"]
@@ -481,7 +486,7 @@ fn requests_for_a_compacted_version_are_refused_as_expired() {
         .unwrap()
         .parse()
         .unwrap();
-    let admin = crate::relay::open_for_grpc(&api.etcd, &api.pki());
+    let admin = crate::tls_proxy::open_for_grpc(&api.etcd, &api.pki());
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -493,7 +498,7 @@ fn requests_for_a_compacted_version_are_refused_as_expired() {
     let exactly = get(format!(
         "{path}?resourceVersion={first}&resourceVersionMatch=Exact"
     ));
-    api.send(&exactly).refuses(
+    api.send(&exactly).assert_error(
         410,
         "Expired",
         "The resourceVersion for the provided list is too old.",
@@ -501,12 +506,12 @@ fn requests_for_a_compacted_version_are_refused_as_expired() {
     let watch = api.send(&get(format!(
         "{path}?watch=true&resourceVersion={first}&timeoutSeconds=5"
     )));
-    watch.refuses(
+    watch.assert_error(
         410,
         "Expired",
         &format!("too old resource version: {first} ({current})"),
     );
-    // A version alone means "not older than this": the current state will do.
+    // A resourceVersion without a match means NotOlderThan, so the current state is returned.
     assert!(
         api.read(&format!("{path}?resourceVersion={first}"))["items"]
             .as_array()
@@ -520,7 +525,7 @@ fn requests_for_a_compacted_version_are_refused_as_expired() {
     );
 
     let expired = api.send(&get(format!("{path}?limit=1&continue={token}")));
-    expired.refuses(
+    expired.assert_error(
         410,
         "Expired",
         "The provided continue parameter is too old to display a consistent list result. You can start a new list without the \

@@ -1,61 +1,61 @@
-//! An object that is read and written again stays the same, over the API and in the store.
+//! Reading an object and writing it back does not change it, either in the API or in the store.
 
 use serde_json::{Value, json};
 
+use super::harness::Api;
+use super::http_client::{JSON_PATCH, MERGE, Request, STRATEGIC, YAML, get, patch, put};
 use super::manifests::Manifest;
-use super::shared::Api;
-use super::wire::{JSON_PATCH, MERGE, Request, STRATEGIC, YAML, get, patch, put};
 
-/// Checks that nothing of the manifest is lost. The server may have added more.
-fn assert_within(asked: &Value, made: &Value, place: &str) {
-    match (asked, made) {
-        (Value::Object(asked), Value::Object(made)) => {
-            for (name, value) in asked {
-                // `stringData` can only be written: the server moves it into `data`.
+/// Asserts that no field of the manifest was lost. The server may have added fields.
+fn assert_subset(sent: &Value, created: &Value, location: &str) {
+    match (sent, created) {
+        (Value::Object(sent), Value::Object(created)) => {
+            for (name, value) in sent {
+                // `stringData` is write-only: the server merges it into `data`.
                 if name == "stringData" || value.is_null() {
                     continue;
                 }
-                let made = made.get(name);
-                // Empty values may be left out.
-                let is_nothing = value == &json!([])
+                let created = created.get(name);
+                // Empty values may be omitted.
+                let is_empty = value == &json!([])
                     || value == &json!({})
                     || value == &json!(false)
                     || value == &json!("");
-                assert!(made.is_some() || is_nothing, "{place}.{name} is lost");
-                if let Some(made) = made {
-                    assert_within(value, made, &format!("{place}.{name}"));
+                assert!(created.is_some() || is_empty, "{location}.{name} is lost");
+                if let Some(created) = created {
+                    assert_subset(value, created, &format!("{location}.{name}"));
                 }
             }
         }
-        (Value::Array(asked), Value::Array(made)) => {
-            assert!(asked.len() <= made.len(), "{place} is shorter");
-            for (number, (asked, made)) in asked.iter().zip(made).enumerate() {
-                assert_within(asked, made, &format!("{place}[{number}]"));
+        (Value::Array(sent), Value::Array(created)) => {
+            assert!(sent.len() <= created.len(), "{location} is shorter");
+            for (number, (sent, created)) in sent.iter().zip(created).enumerate() {
+                assert_subset(sent, created, &format!("{location}[{number}]"));
             }
         }
-        // The server returns every amount as text.
+        // The server returns every quantity as a string.
         (Value::Number(number), Value::String(text)) => assert!(
             text == &number.to_string() || text.ends_with('m'),
-            "{place}: {number} became {text}"
+            "{location}: {number} became {text}"
         ),
-        // The server may use another unit: half a gibibyte becomes 512 mebibytes.
-        (Value::String(_), Value::String(_)) if place.ends_with(".limits.memory") => {}
-        (asked, made) => assert_eq!(asked, made, "{place}"),
+        // The server canonicalizes quantities: 0.5Gi becomes 512Mi.
+        (Value::String(_), Value::String(_)) if location.ends_with(".limits.memory") => {}
+        (sent, created) => assert_eq!(sent, created, "{location}"),
     }
 }
 
-/// Checks that nothing is null: fields without a value must be left out.
-fn assert_whole(made: &Value, place: &str) {
-    match made {
-        Value::Null => panic!("{place} is null"),
+/// Asserts that no value is null: unset fields must be omitted.
+fn assert_no_nulls(created: &Value, location: &str) {
+    match created {
+        Value::Null => panic!("{location} is null"),
         Value::Object(fields) => {
             for (name, value) in fields {
-                assert_whole(value, &format!("{place}.{name}"));
+                assert_no_nulls(value, &format!("{location}.{name}"));
             }
         }
         Value::Array(items) => {
             for (number, item) in items.iter().enumerate() {
-                assert_whole(item, &format!("{place}[{number}]"));
+                assert_no_nulls(item, &format!("{location}[{number}]"));
             }
         }
         _ => {}
@@ -63,7 +63,7 @@ fn assert_whole(made: &Value, place: &str) {
 }
 
 #[test]
-fn writing_a_manifest_again_makes_no_revision() {
+fn rewriting_a_manifest_creates_no_revision() {
     let api = Api::shared();
     let config_maps = api.namespace("round-trip");
     assert!(config_maps.contains("/round-trip/"));
@@ -74,21 +74,27 @@ fn writing_a_manifest_again_makes_no_revision() {
         let collection = manifest.collection("round-trip");
         let create = Request::new("POST", format!("{collection}?fieldValidation=Strict"))
             .with(YAML, manifest.yaml.as_str());
-        let answer = api.send(&create);
-        assert_eq!(answer.status, 201, "{}: {}", manifest.yaml, answer.text());
-        let made = answer.json();
-        let place = format!("{} {}", manifest.kind.kind, manifest.name());
-        assert_within(&manifest.object, &made, &place);
+        let response = api.send(&create);
+        assert_eq!(
+            response.status,
+            201,
+            "{}: {}",
+            manifest.yaml,
+            response.text()
+        );
+        let created = response.json();
+        let location = format!("{} {}", manifest.kind.kind, manifest.name());
+        assert_subset(&manifest.object, &created, &location);
 
         let at = format!("{collection}/{}", manifest.name());
         let mut got = api.read(&at);
-        if settled(&api, manifest, &at) {
+        if wait_for_controller(&api, manifest, &at) {
             got = api.read(&at);
         } else {
-            assert_eq!(got, made, "{place}");
+            assert_eq!(got, created, "{location}");
         }
         let mut again = vec![
-            ("PUT of what was got", put(at.as_str(), &got)),
+            ("PUT of the GET response", put(at.as_str(), &got)),
             (
                 "PUT of the same in YAML",
                 Request::new("PUT", at.as_str()).with(YAML, got.to_string()),
@@ -101,67 +107,64 @@ fn writing_a_manifest_again_makes_no_revision() {
                 "strategic patch of itself",
                 patch(STRATEGIC, at.as_str(), got.to_string()),
             ),
-            (
-                "JSON patch of nothing",
-                patch(JSON_PATCH, at.as_str(), "[]"),
-            ),
+            ("empty JSON patch", patch(JSON_PATCH, at.as_str(), "[]")),
             (
                 "strategic patch of the manifest",
                 patch(STRATEGIC, at.as_str(), manifest.object.to_string()),
             ),
         ];
-        // A strategic patch merges ports by number, which fails for one port with two protocols: as upstream.
+        // As upstream, a strategic merge patch merges ports by number, which fails for one port with two protocols.
         if manifest.name() == "balanced" {
-            again.retain(|(what, _)| !what.starts_with("strategic"));
+            again.retain(|(case, _)| !case.starts_with("strategic"));
         }
-        // A pod's manifest lacks the fields that admission added, and these may not be removed: as upstream.
+        // As upstream, a pod's manifest lacks the fields added by admission, and those cannot be removed.
         if !manifest.kind.needs_version && manifest.kind.kind != "Pod" {
             again.push((
                 "PUT of the manifest",
                 Request::new("PUT", at.as_str()).with(YAML, manifest.yaml.as_str()),
             ));
         }
-        for (what, request) in again {
-            let answer = api.send(&request);
-            if answer.status != 200 || answer.json() != got {
-                changed.push(format!("{place}: {what}: {}", answer.text()));
+        for (case, request) in again {
+            let response = api.send(&request);
+            if response.status != 200 || response.json() != got {
+                changed.push(format!("{location}: {case}: {}", response.text()));
             }
         }
         let after = api.read(&at);
         if after != got {
-            changed.push(format!("{place}: {got}\nbecame\n{after}"));
+            changed.push(format!("{location}: {got}\nbecame\n{after}"));
         }
 
-        // A changed object is as complete as a new one.
+        // A modified object round-trips just like a new one.
         let label = r#"{"metadata":{"labels":{"changed":"yes"}}}"#;
         let labelled = api.send(&patch(MERGE, at.as_str(), label)).ok(200);
-        assert_ne!(labelled, got, "{place}");
+        assert_ne!(labelled, got, "{location}");
         let again = api.send(&put(at.as_str(), &labelled)).ok(200);
         if again != labelled {
-            changed.push(format!("{place}, labelled: {labelled}\nbecame\n{again}"));
+            changed.push(format!("{location}, labelled: {labelled}\nbecame\n{again}"));
         }
-        // The data of a ControllerRevision may contain anything, also null.
+        // The data of a ControllerRevision is arbitrary JSON, including null.
         if manifest.kind.kind != "ControllerRevision" {
-            for object in [&made, &labelled] {
-                assert_whole(object, &place);
+            for object in [&created, &labelled] {
+                assert_no_nulls(object, &location);
             }
         }
     }
     assert!(changed.is_empty(), "{}", changed.join("\n"));
 }
 
-/// Waits until the server has added its own part to a new object; false if it adds none.
-fn settled(api: &Api, manifest: &Manifest, at: &str) -> bool {
+/// Waits until a controller has filled in the status of a new object. Returns false if no controller does.
+fn wait_for_controller(api: &Api, manifest: &Manifest, at: &str) -> bool {
     let is_quota = manifest.kind.kind == "ResourceQuota";
     if is_quota {
-        api.wait(at, |answer| answer.json()["status"]["used"].is_object());
+        api.wait(at, |response| response.json()["status"]["used"].is_object());
     }
     is_quota
 }
 
-/// For every kind, an item of a list is the same as the object alone.
+/// For every resource, a list item equals the result of a get.
 #[test]
-fn lists_and_watches_of_every_kind_return_the_same_objects_as_gets() {
+fn lists_and_watches_of_every_resource_return_the_same_objects_as_gets() {
     let api = Api::shared();
     api.namespace("as-itself");
     for manifest in Manifest::all("as-itself")
@@ -170,19 +173,19 @@ fn lists_and_watches_of_every_kind_return_the_same_objects_as_gets() {
     {
         let collection = manifest.collection("as-itself");
         api.create(&collection, &manifest.object);
-        settled(&api, manifest, &format!("{collection}/{}", manifest.name()));
+        wait_for_controller(&api, manifest, &format!("{collection}/{}", manifest.name()));
         let list = api.read(&collection);
         assert_eq!(list["kind"], format!("{}List", manifest.kind.kind));
         let items = list["items"].as_array().unwrap();
         let found = items
             .iter()
             .find(|item| item["metadata"]["name"] == manifest.name());
-        // Items of a list do not name their kind: the list does.
-        let mut alone = api.read(&format!("{collection}/{}", manifest.name()));
+        // List items have no kind or apiVersion; only the list does.
+        let mut single = api.read(&format!("{collection}/{}", manifest.name()));
         for name in ["kind", "apiVersion"] {
-            alone.as_object_mut().unwrap().remove(name);
+            single.as_object_mut().unwrap().remove(name);
         }
-        assert_eq!(found.unwrap(), &alone);
+        assert_eq!(found.unwrap(), &single);
         let table = get(collection.as_str())
             .accept("application/json;as=Table;v=v1;g=meta.k8s.io,application/json");
         let table = api.send(&table).ok(200);
@@ -192,15 +195,15 @@ fn lists_and_watches_of_every_kind_return_the_same_objects_as_gets() {
     }
 }
 
-/// As `etcdctl get --prefix /registry` shows it.
+/// Checks what `etcdctl get --prefix /registry` shows.
 #[test]
 fn objects_are_stored_as_json_under_the_same_keys_as_by_kube_apiserver() {
     let api = Api::start();
     api.namespace("stored");
     for manifest in Manifest::all("stored") {
-        let made = api.create(&manifest.collection("stored"), &manifest.object);
-        // The namespace that is there is the one in the path.
-        assert_eq!(made["metadata"]["name"], manifest.name());
+        let created = api.create(&manifest.collection("stored"), &manifest.object);
+        // The namespace is taken from the request path.
+        assert_eq!(created["metadata"]["name"], manifest.name());
     }
     let stored = api.stored("/registry/");
     assert!(stored.len() > Manifest::all("stored").len());

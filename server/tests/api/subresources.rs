@@ -1,139 +1,256 @@
-//! A subresource changes only its own fields. The cases come from the list of kinds and from the manifests.
+//! Subresources: status, scale, finalize, and those that need a kubelet.
 
-use std::collections::BTreeSet;
+use serde_json::json;
 
-use holdfast_machinery::scheme::kind::Kinds;
-use serde_json::{Value, json};
+use super::harness::{Api, DEPLOYMENTS, PODS, deployment, error_tests, pod};
+use super::http_client::{MERGE, delete, get, patch, post, put};
 
-use crate::manifests::Manifest;
-use crate::shared::{Api, NAMESPACES};
-use crate::wire::put;
+const SCALE: &str = "/apis/apps/v1/namespaces/default/deployments/there/scale";
 
-/// Objects of the kinds that have subresources but no manifest.
-fn more_objects() -> Vec<(String, Value)> {
-    let objects = include_str!("manifests/subresources.yaml");
-    let mut objects: Vec<(String, Value)> = serde_saphyr::from_str(objects).unwrap();
-    let key = rcgen::KeyPair::generate().unwrap();
-    let request = rcgen::CertificateParams::default().serialize_request(&key);
-    let request = request.unwrap().pem().unwrap();
-    let request = base64::Engine::encode(&base64::engine::general_purpose::STANDARD, request);
-    objects.push((
-        "/apis/certificates.k8s.io/v1/certificatesigningrequests".to_owned(),
-        json!({
-            "metadata": { "name": "one" },
-            "spec": { "request": request, "signerName": "example.com/a", "usages": ["client auth"] },
-        }),
-    ));
-    objects
+fn scale(name: &str, replicas: i64) -> serde_json::Value {
+    json!({ "apiVersion": "autoscaling/v1", "kind": "Scale", "metadata": { "name": name }, "spec": { "replicas": replicas } })
 }
 
-/// Whether a subresource may change the value at a JSON pointer.
-fn owns(subresource: &str, pointer: &str) -> bool {
-    match subresource {
-        "status" => pointer.starts_with("/status/"),
-        "approval" => pointer.starts_with("/status/conditions"),
-        "finalize" => pointer.starts_with("/spec/finalizers"),
-        "ephemeralcontainers" => pointer.starts_with("/spec/ephemeralContainers"),
-        "resize" => {
-            pointer.starts_with("/spec/")
-                && (pointer.contains("/resources/") || pointer.contains("/resizePolicy/"))
-        }
-        _ => panic!("say here which fields belong to the subresource {subresource}"),
-    }
-}
-
-/// The JSON pointer of each scalar, with another value for it.
-fn changes(pointer: &str, value: &Value, all: &mut Vec<(String, Value)>) {
-    let other = match value {
-        Value::Object(fields) => {
-            for (name, field) in fields {
-                let name = name.replace('~', "~0").replace('/', "~1");
-                changes(&format!("{pointer}/{name}"), field, all);
-            }
-            return;
-        }
-        Value::Array(items) => {
-            for (index, item) in items.iter().enumerate() {
-                changes(&format!("{pointer}/{index}"), item, all);
-            }
-            return;
-        }
-        Value::Bool(is_set) => json!(!is_set),
-        Value::Number(number) => json!(number.as_i64().unwrap_or(0) + 1),
-        Value::String(text) => json!(format!("{text}0")),
-        Value::Null => return,
-    };
-    all.push((pointer.to_owned(), other));
+error_tests! {
+    negative_scale_is_invalid: patch(MERGE, SCALE, r#"{"spec":{"replicas":-3}}"#)
+        => 422 "Invalid" "Scale.autoscaling \"there\" is invalid: spec.replicas: Invalid value: -3: must be greater than or equal to 0";
+    a_scale_of_another_name_is_a_bad_request: put(SCALE, &scale("other", 2))
+        => 400 "BadRequest" "the name of the object (other) does not match the name on the URL (there)";
+    a_scale_from_an_older_version_is_a_conflict:
+        put(SCALE, &json!({ "metadata": { "name": "there", "resourceVersion": "1" }, "spec": { "replicas": 2 } }))
+        => 409 "Conflict" "Operation cannot be fulfilled on deployments.apps \"there\": the object has been modified; please apply \
+            your changes to the latest version and try again";
+    deployment_body_for_scale_is_a_bad_request: put(SCALE, &deployment("there"))
+        => 400 "BadRequest" "Deployment in version \"v1\" cannot be handled as a Scale: converting (v1.Deployment) to \
+            (autoscaling.Scale): unknown conversion";
+    negative_status_replicas_are_invalid: patch(MERGE, format!("{DEPLOYMENTS}/there/status"), r#"{"status":{"replicas":-3}}"#)
+        => 422 "Invalid" "Deployment.apps \"there\" is invalid: status.replicas: Invalid value: -3: must be greater than or equal to 0";
+    finalize_with_a_mismatched_name_is_a_bad_request:
+        put("/api/v1/namespaces/default/finalize", &json!({ "metadata": { "name": "other" } }))
+        => 400 "BadRequest" "the name of the object (other) does not match the name on the URL (default)";
+    an_eviction_of_a_missing_object_is_not_found: post(format!("{PODS}/none/eviction"), &json!({ "metadata": { "name": "none" } }))
+        => 404 "NotFound" "pods \"none\" not found";
+    a_binding_of_a_missing_object_is_not_found:
+        post(format!("{PODS}/none/binding"), &json!({ "metadata": { "name": "none" }, "target": { "name": "n" } }))
+        => 404 "NotFound" "pods \"none\" not found";
 }
 
 #[test]
-fn every_subresource_changes_only_its_own_fields() {
-    let api = Api::start();
-    api.namespace("one");
-    let manifests = Manifest::all("one").into_iter();
-    let manifests = manifests.map(|one| (one.collection("one"), one.object));
-    let mut tested = BTreeSet::new();
-    let mut paths = vec![format!("{NAMESPACES}/one")];
-    for (collection, object) in manifests.chain(more_objects()) {
-        let name = api.create(&collection, &object)["metadata"]["name"].take();
-        paths.push(format!("{collection}/{}", name.as_str().unwrap()));
-    }
-    // Subresources of another kind, such as `scale`, cannot carry the object's fields.
-    let writable = |kind: &holdfast_machinery::scheme::kind::Kind| -> Vec<String> {
-        let all = kind.subresources.iter();
-        let same_kind =
-            all.filter(|one| one.kind.is_none() && one.verbs.iter().any(|verb| verb == "update"));
-        same_kind.map(|one| one.name.clone()).collect()
-    };
-    for path in paths {
-        let mut stored = api.read(&path);
-        let version = stored["apiVersion"].as_str().unwrap();
-        let (group, version) = version.rsplit_once('/').unwrap_or(("", version));
-        let kind = Kinds::builtin().named(group, version, stored["kind"].as_str().unwrap());
-        let kind = kind.unwrap();
-        let mut all = Vec::new();
-        for part in ["spec", "status"] {
-            changes(&format!("/{part}"), &stored[part], &mut all);
-        }
-        for subresource in writable(kind) {
-            for (pointer, other) in all
-                .iter()
-                .filter(|(pointer, _)| !owns(&subresource, pointer))
-            {
-                let response = loop {
-                    let mut sent = stored.clone();
-                    *sent.pointer_mut(pointer).unwrap() = other.clone();
-                    let response =
-                        api.send(&put(format!("{path}/{subresource}?dryRun=All"), &sent));
-                    if response.status != 409 {
-                        break response;
-                    }
-                    // A controller has written the status meanwhile.
-                    stored = api.read(&path);
-                };
-                if response.status == 200 {
-                    tested.insert((kind.kind.clone(), subresource.clone()));
-                    let written = response.json();
-                    assert_eq!(
-                        written.pointer(pointer),
-                        stored.pointer(pointer),
-                        "{path}/{subresource} changes {pointer}"
-                    );
-                } else {
-                    assert!(matches!(response.status, 400 | 422), "{}", response.text());
-                }
-            }
-        }
-    }
-    let kinds = Kinds::builtin().all().iter();
-    let all = kinds.flat_map(|kind| {
-        writable(kind)
-            .into_iter()
-            .map(|name| (kind.kind.clone(), name))
-    });
-    let untested: Vec<_> = all.filter(|one| !tested.contains(one)).collect();
-    assert!(
-        untested.is_empty(),
-        "add an object to manifests/subresources.yaml for {untested:?}"
+fn status_is_only_writable_through_its_subresource() {
+    let api = Api::shared();
+    let path = api
+        .namespace("status")
+        .replace("/api/v1", "/apis/apps/v1")
+        .replace("configmaps", "deployments");
+    let mut object = deployment("a");
+    object["status"] = json!({ "replicas": 9 });
+    let created = api.create(&path, &object);
+    assert_ne!(created["status"]["replicas"], 9);
+    let at = format!("{path}/a");
+    let ignored = api
+        .send(&patch(MERGE, at.as_str(), r#"{"status":{"replicas":7}}"#))
+        .ok(200);
+    assert_eq!(ignored, created);
+
+    let both = r#"{"status":{"replicas":3},"spec":{"replicas":9}}"#;
+    let written = api
+        .send(&patch(MERGE, format!("{at}/status"), both))
+        .ok(200);
+    assert_eq!(written["status"]["replicas"], 3);
+    assert_eq!(written["spec"], created["spec"]);
+    assert_eq!(
+        written["metadata"]["generation"],
+        created["metadata"]["generation"]
     );
+    assert_eq!(api.read(&format!("{at}/status")), written);
+
+    let mut whole = written;
+    whole["status"]["replicas"] = json!(4);
+    whole["spec"]["replicas"] = json!(8);
+    whole["metadata"]["name"] = json!("a");
+    let written = api.send(&put(format!("{at}/status"), &whole)).ok(200);
+    assert_eq!(
+        (&written["status"]["replicas"], &written["spec"]),
+        (&json!(4), &created["spec"])
+    );
+    api.send(&put(format!("{at}/status"), &whole))
+        .assert_error_contains(409, "Conflict", "the object has been modified");
+}
+
+#[test]
+fn a_scale_shows_and_changes_only_the_replicas() {
+    let api = Api::shared();
+    let path = api
+        .namespace("scale")
+        .replace("/api/v1", "/apis/apps/v1")
+        .replace("configmaps", "deployments");
+    let created = api.create(&path, &deployment("a"));
+    let at = format!("{path}/a/scale");
+    let shown = api.read(&at);
+    assert_eq!(
+        (&shown["kind"], &shown["apiVersion"]),
+        (&json!("Scale"), &json!("autoscaling/v1"))
+    );
+    for name in [
+        "name",
+        "namespace",
+        "uid",
+        "resourceVersion",
+        "creationTimestamp",
+    ] {
+        assert_eq!(shown["metadata"][name], created["metadata"][name], "{name}");
+    }
+    assert_eq!(shown["spec"]["replicas"], 1);
+    assert_eq!(
+        shown["status"],
+        json!({ "replicas": 0, "selector": "app=a" })
+    );
+    let scaled = api
+        .send(&patch(MERGE, at.as_str(), r#"{"spec":{"replicas":3}}"#))
+        .ok(200);
+    assert_eq!(
+        (&scaled["kind"], &scaled["spec"]["replicas"]),
+        (&json!("Scale"), &json!(3))
+    );
+    assert_eq!(
+        api.send(&put(at.as_str(), &scale("a", 0))).ok(200)["spec"]
+            .get("replicas")
+            .unwrap_or(&json!(0)),
+        0
+    );
+    let after = api.read(&format!("{path}/a"));
+    assert_eq!(after["spec"]["replicas"], 0);
+    assert_eq!(after["spec"]["template"], created["spec"]["template"]);
+    // A no-op write does not create a revision.
+    api.send(&put(at.as_str(), &scale("a", 0))).ok(200);
+    assert_eq!(api.read(&format!("{path}/a")), after);
+}
+
+#[test]
+fn bindings_resource_binds_the_named_pod() {
+    let api = Api::shared();
+    let pods = api.namespace("bindings").replace("configmaps", "pods");
+    let bindings = "/api/v1/namespaces/bindings/bindings";
+    let created = api.create(&pods, &pod("a"));
+    let mut binding = json!({
+        "metadata": { "name": "a", "uid": "other", "labels": { "zone": "one" } },
+        "target": { "kind": "Node", "name": "n" },
+    });
+    let message = "Operation cannot be fulfilled on pods \"a\": Precondition failed: UID in precondition: other, UID in object meta: ";
+    api.send(&post(bindings, &binding))
+        .assert_error_contains(409, "Conflict", message);
+    binding["metadata"]["uid"] = created["metadata"]["uid"].clone();
+    api.send(&post(format!("{bindings}?dryRun=All"), &binding))
+        .ok(201);
+    assert_eq!(api.read(&format!("{pods}/a")), created);
+    api.send(&post(bindings, &binding)).ok(201);
+    let bound = api.read(&format!("{pods}/a"));
+    assert_eq!(bound["spec"]["nodeName"], "n");
+    assert_eq!(bound["metadata"]["labels"]["zone"], "one");
+    assert_eq!(bound["status"]["conditions"][0]["type"], "PodScheduled");
+    assert!(api.stored("/registry/bindings/").is_empty());
+}
+
+/// Concurrent drains evict exactly as many pods as the disruption budget allows.
+#[test]
+fn concurrent_evictions_respect_the_disruption_budget() {
+    const NAMES: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
+    let api = Api::shared();
+    let pods = api.namespace("evictions").replace("configmaps", "pods");
+    let budgets = "/apis/policy/v1/namespaces/evictions/poddisruptionbudgets";
+    let spec = json!({ "minAvailable": 6, "selector": { "matchLabels": { "app": "web" } } });
+    api.create(
+        budgets,
+        &json!({ "metadata": { "name": "guard" }, "spec": spec }),
+    );
+    let budget = format!("{budgets}/guard");
+    let status = json!({ "status": {
+        "observedGeneration": 1, "disruptionsAllowed": 2, "currentHealthy": 8, "desiredHealthy": 6, "expectedPods": 8 } });
+    let status = patch(MERGE, format!("{budget}/status"), status.to_string());
+    let running = json!({ "status": { "phase": "Running", "conditions": [{ "type": "Ready", "status": "True" }] } });
+    for name in NAMES {
+        let mut one = pod(name);
+        one["metadata"]["labels"] = json!({ "app": "web" });
+        api.create(&pods, &one);
+        let path = format!("{pods}/{name}/status");
+        api.send(&patch(MERGE, path, running.to_string())).ok(200);
+    }
+    let evict = |name: &str| {
+        let eviction = json!({ "metadata": { "name": name } });
+        api.send(&post(format!("{pods}/{name}/eviction"), &eviction))
+    };
+    let message = "Cannot evict pod as it would violate the pod's disruption budget.";
+    let unseen = evict(NAMES[0]).assert_error(429, "TooManyRequests", message);
+    let cause = "The disruption budget guard is still being processed by the server.";
+    assert_eq!(unseen["causes"][0]["message"], cause);
+    api.send(&status).ok(200);
+
+    let codes = std::thread::scope(|scope| {
+        let evictions = NAMES.map(|name| scope.spawn(move || evict(name).status));
+        evictions.map(|eviction| eviction.join().unwrap())
+    });
+    let count = |code: u16| codes.iter().filter(|one| **one == code).count();
+    assert_eq!((count(201), count(429)), (2, 6), "{codes:?}");
+    assert_eq!(api.read(&pods)["items"].as_array().unwrap().len(), 6);
+    let counted = &api.read(&budget)["status"];
+    assert_eq!(counted["disruptionsAllowed"], 0);
+    let disrupted = counted["disruptedPods"].as_object().unwrap();
+    assert_eq!(disrupted.len(), 2);
+
+    // An unready pod does not count as healthy, so it can be evicted.
+    let remaining = api.read(&pods)["items"][0]["metadata"]["name"].clone();
+    let remaining = remaining.as_str().unwrap();
+    let unready = r#"{"status":{"conditions":[{"type":"Ready","status":"False"}]}}"#;
+    api.send(&patch(MERGE, format!("{pods}/{remaining}/status"), unready))
+        .ok(200);
+    assert_eq!(evict(remaining).status, 201);
+}
+
+/// Discovery lists these subresources because clients look for them there, but they cannot work without nodes.
+#[test]
+fn subresources_that_need_a_node_are_rejected_and_change_nothing() {
+    let api = Api::shared();
+    let namespace = api.namespace("without-nodes");
+    let pods = namespace.replace("configmaps", "pods");
+    let created = api.create(&pods, &pod("a"));
+    let services = namespace.replace("configmaps", "services");
+    let service = json!({ "metadata": { "name": "a" }, "spec": { "ports": [{ "port": 80 }] } });
+    let service = api.create(&services, &service);
+    let node = api.create(
+        "/api/v1/nodes",
+        &json!({ "metadata": { "name": "without-nodes" } }),
+    );
+    let paths = [
+        format!("{pods}/a/log"),
+        format!("{pods}/a/exec"),
+        format!("{pods}/a/attach"),
+        format!("{pods}/a/portforward"),
+        format!("{pods}/a/proxy"),
+        format!("{services}/a/proxy"),
+        "/api/v1/nodes/without-nodes/proxy".to_owned(),
+    ];
+    for path in &paths {
+        let status = json!({ "metadata": { "name": "a" }, "status": { "phase": "Failed" } });
+        for request in [
+            get(path.as_str()),
+            post(path.as_str(), &json!({})),
+            put(path.as_str(), &status),
+            patch(MERGE, path.as_str(), status.to_string()),
+            delete(path.as_str()),
+        ] {
+            let response = api.send(&request);
+            let is_rejected = matches!(response.status, 405 | 501);
+            assert!(
+                is_rejected,
+                "{} {path}: {} {}",
+                request.method,
+                response.status,
+                response.text()
+            );
+            assert_eq!(response.json()["kind"], "Status");
+        }
+    }
+    assert_eq!(api.read(&format!("{pods}/a")), created);
+    assert_eq!(api.read(&format!("{services}/a")), service);
+    assert_eq!(api.read("/api/v1/nodes/without-nodes"), node);
 }

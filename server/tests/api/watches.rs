@@ -1,13 +1,13 @@
-//! Watches: their frames, start, selectors, bookmarks and end.
+//! Watches: framing, start position, selectors, bookmarks and termination.
 
 use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use super::shared::{Api, CONFIG_MAPS, config_map, config_map_with, pod, rules};
-use super::wire::{Event, MERGE, delete, get, patch, post, put};
+use super::harness::{Api, CONFIG_MAPS, config_map, config_map_with, error_tests, pod};
+use super::http_client::{Event, MERGE, delete, get, patch, post, put};
 
-fn watch(query: &str) -> super::wire::Request {
+fn watch(query: &str) -> super::http_client::Request {
     get(format!("{CONFIG_MAPS}?watch=true&{query}"))
 }
 
@@ -15,35 +15,32 @@ fn options(text: &str) -> String {
     format!("ListOptions.meta.k8s.io \"\" is invalid: {text}")
 }
 
-rules! {
-    initial_events_need_a_match: watch("sendInitialEvents=true")
+error_tests! {
+    send_initial_events_requires_resource_version_match: watch("sendInitialEvents=true")
         => 422 "Invalid" &options("resourceVersionMatch: Forbidden: sendInitialEvents requires setting resourceVersionMatch to NotOlderThan");
-    no_initial_events_need_a_match_too: watch("sendInitialEvents=false")
+    send_initial_events_false_also_requires_resource_version_match: watch("sendInitialEvents=false")
         => 422 "Invalid" &options("resourceVersionMatch: Forbidden: sendInitialEvents requires setting resourceVersionMatch to NotOlderThan");
-    a_match_of_a_watch_needs_initial_events: watch("resourceVersionMatch=NotOlderThan")
+    resource_version_match_requires_send_initial_events: watch("resourceVersionMatch=NotOlderThan")
         => 422 "Invalid" &options("resourceVersionMatch: Forbidden: resourceVersionMatch is forbidden for watch unless sendInitialEvents is provided");
-    initial_events_are_not_exact: watch("sendInitialEvents=true&resourceVersionMatch=Exact")
+    send_initial_events_rejects_an_exact_match: watch("sendInitialEvents=true&resourceVersionMatch=Exact")
         => 422 "Invalid" &options("[resourceVersionMatch: Forbidden: sendInitialEvents requires setting resourceVersionMatch to \
             NotOlderThan, resourceVersionMatch: Unsupported value: \"Exact\": supported values: \"NotOlderThan\"]");
-    a_watch_of_a_field_that_nothing_is_selected_by_is_a_bad_request: watch("fieldSelector=a%3Db")
+    watch_with_an_unsupported_field_selector_is_a_bad_request: watch("fieldSelector=a%3Db")
         => 400 "BadRequest" "\"a\" is not a known field selector: only \"metadata.name\", \"metadata.namespace\"";
 }
 
-fn told(events: &[Event]) -> Vec<(&str, &str)> {
+fn summarize(events: &[Event]) -> Vec<(&str, &str)> {
     events
         .iter()
-        .map(|event| (event.what.as_str(), event.name()))
+        .map(|event| (event.event_type.as_str(), event.name()))
         .collect()
 }
 
 #[test]
 fn a_watch_from_a_non_numeric_version_is_invalid() {
     let api = Api::shared();
-    api.send(&watch("resourceVersion=abc")).refuses_with(
-        422,
-        "Invalid",
-        "resourceVersion: Invalid value: \"abc\"",
-    );
+    api.send(&watch("resourceVersion=abc"))
+        .assert_error_contains(422, "Invalid", "resourceVersion: Invalid value: \"abc\"");
 }
 
 #[test]
@@ -61,11 +58,11 @@ fn a_watch_from_a_version_shows_all_later_changes() {
         .ok(200);
     let second = api.create(&path, &config_map("b"));
     api.send(&delete(format!("{path}/a"))).ok(200);
-    let events = api.watched(format!(
+    let events = api.collect_events(format!(
         "{path}?watch=true&timeoutSeconds=1&resourceVersion={from}"
     ));
     assert_eq!(
-        told(&events),
+        summarize(&events),
         [("MODIFIED", "a"), ("ADDED", "b"), ("DELETED", "a")]
     );
     assert_eq!(events[0].object, changed);
@@ -83,18 +80,21 @@ fn a_watch_without_a_version_starts_with_the_existing_objects() {
     for query in ["", "&resourceVersion=", "&resourceVersion=0"] {
         let mut watch = api.watch(format!("{path}?watch=true&timeoutSeconds=20{query}"));
         let event = watch.next().unwrap().unwrap();
-        assert_eq!((event.what.as_str(), event.name()), ("ADDED", "a"));
+        assert_eq!((event.event_type.as_str(), event.name()), ("ADDED", "a"));
         let name = format!("after-{}", query.len());
-        let made = api.create(&path, &json!({ "metadata": { "name": name } }));
+        let created = api.create(&path, &json!({ "metadata": { "name": name } }));
         let event = loop {
             let event = watch.next().unwrap().unwrap();
             if event.name() == name {
                 break event;
             }
-            // Objects of earlier rounds.
-            assert_eq!(event.what, "ADDED");
+            // Skip objects from earlier iterations.
+            assert_eq!(event.event_type, "ADDED");
         };
-        assert_eq!((event.what.as_str(), &event.object), ("ADDED", &made));
+        assert_eq!(
+            (event.event_type.as_str(), &event.object),
+            ("ADDED", &created)
+        );
     }
 }
 
@@ -118,8 +118,8 @@ fn a_bookmark_marks_the_end_of_the_initial_events() {
     ] {
         let mut watch = api.watch(format!("{path}?{query}&allowWatchBookmarks=true{version}"));
         let events: Vec<Event> = (0..3).map(|_| watch.next().unwrap().unwrap()).collect();
-        assert_eq!(told(&events[..2]), [("ADDED", "a"), ("ADDED", "b")]);
-        assert_eq!(events[2].what, "BOOKMARK");
+        assert_eq!(summarize(&events[..2]), [("ADDED", "a"), ("ADDED", "b")]);
+        assert_eq!(events[2].event_type, "BOOKMARK");
         assert!(events[2].revision() >= last);
         assert_eq!(
             events[2].object,
@@ -127,12 +127,12 @@ fn a_bookmark_marks_the_end_of_the_initial_events() {
                 "resourceVersion": events[2].version(), "annotations": { "k8s.io/initial-events-end": "true" } } })
         );
     }
-    // Without initial events it is a watch from that version.
+    // Without initial events, the watch starts at that version.
     let query = query
         .replace("Events=true", "Events=false")
         .replace("=20", "=1");
     assert!(
-        api.watched(format!("{path}?{query}&resourceVersion={last}"))
+        api.collect_events(format!("{path}?{query}&resourceVersion={last}"))
             .is_empty()
     );
 }
@@ -141,7 +141,7 @@ fn a_bookmark_marks_the_end_of_the_initial_events() {
 fn initial_events_at_a_future_version_are_a_timeout() {
     let api = Api::shared();
     let query = "sendInitialEvents=true&resourceVersionMatch=NotOlderThan&resourceVersion=99999999&timeoutSeconds=5";
-    let details = api.send(&watch(query)).refuses_with(
+    let details = api.send(&watch(query)).assert_error_contains(
         504,
         "Timeout",
         "Timeout: Too large resource version: 99999999",
@@ -153,11 +153,11 @@ fn initial_events_at_a_future_version_are_a_timeout() {
 fn objects_that_enter_or_leave_a_selector_are_shown_as_added_or_deleted() {
     let api = Api::shared();
     let path = api.namespace("transitions");
-    let made = api.create(
+    let created = api.create(
         &path,
         &config_map_with("a", "labels", json!({ "is": "in" })),
     );
-    let from = made["metadata"]["resourceVersion"].as_str().unwrap();
+    let from = created["metadata"]["resourceVersion"].as_str().unwrap();
     let label = |is: &str| {
         let text = json!({ "metadata": { "labels": { "is": is } } }).to_string();
         api.send(&patch(MERGE, format!("{path}/a"), text)).ok(200)["metadata"]["resourceVersion"]
@@ -177,9 +177,9 @@ fn objects_that_enter_or_leave_a_selector_are_shown_as_added_or_deleted() {
     ];
     api.send(&delete(format!("{path}/a"))).ok(200);
     let query = format!("watch=true&timeoutSeconds=1&labelSelector=is%3Din&resourceVersion={from}");
-    let events = api.watched(format!("{path}?{query}"));
+    let events = api.collect_events(format!("{path}?{query}"));
     assert_eq!(
-        told(&events),
+        summarize(&events),
         [
             ("MODIFIED", "a"),
             ("DELETED", "a"),
@@ -196,7 +196,7 @@ fn objects_that_enter_or_leave_a_selector_are_shown_as_added_or_deleted() {
         seen,
         [&versions[0], &versions[1], &versions[3], &versions[4]].map(Clone::clone)
     );
-    // The deletion shows the last content that the selector matched.
+    // The DELETED event carries the last state that matched the selector.
     assert_eq!(events[1].object["metadata"]["labels"]["is"], "in");
     assert_eq!(events[1].object["data"]["key"], "in");
 }
@@ -213,14 +213,14 @@ fn a_watch_of_one_name_shows_no_other_objects() {
     api.send(&delete(format!("{path}/a"))).ok(200);
     for version in [format!("&resourceVersion={from}"), String::new()] {
         let query = format!("watch=true&timeoutSeconds=1&fieldSelector=metadata.name%3Da{version}");
-        let events = api.watched(format!("{path}?{query}"));
+        let events = api.collect_events(format!("{path}?{query}"));
         assert!(events.iter().all(|event| event.name() == "a"), "{events:?}");
         assert_eq!(events.is_empty(), version.is_empty());
     }
 }
 
 #[test]
-fn a_watch_of_a_node_shows_pods_from_when_they_get_there() {
+fn watch_by_node_name_sees_pods_once_they_are_bound() {
     let api = Api::shared();
     let pods = api.namespace("watched-nodes").replace("configmaps", "pods");
     let on = |name: &str, node: &str| {
@@ -252,19 +252,23 @@ fn a_watch_of_a_node_shows_pods_from_when_they_get_there() {
         ("DELETED", "a"),
         ("ADDED", "c"),
     ];
-    assert_eq!(told(&seen), expected);
-    // A client that comes later gets the same.
-    let later = api.watched(format!("{path}&timeoutSeconds=1"));
-    assert_eq!(told(&later), expected);
+    assert_eq!(summarize(&seen), expected);
+    // A watch that starts later gets the same events.
+    let later = api.collect_events(format!("{path}&timeoutSeconds=1"));
+    assert_eq!(summarize(&later), expected);
     for (one, other) in seen.iter().zip(&later) {
         assert_eq!(one.object, other.object);
     }
-    // One that begins with what is there gets only that.
-    let there = "/api/v1/pods?watch=true&timeoutSeconds=1&fieldSelector=spec.nodeName%3Dwatched-1";
-    assert_eq!(told(&api.watched(there.to_owned())), [("ADDED", "c")]);
+    // A watch that starts from the current state gets only that state.
+    let current =
+        "/api/v1/pods?watch=true&timeoutSeconds=1&fieldSelector=spec.nodeName%3Dwatched-1";
+    assert_eq!(
+        summarize(&api.collect_events(current.to_owned())),
+        [("ADDED", "c")]
+    );
 }
 
-/// As upstream: a request with a name in the path is a get, whatever `watch` says.
+/// As upstream, a request with a name in the path is a get, regardless of `watch`.
 #[test]
 fn a_request_with_a_name_in_its_path_is_never_a_watch() {
     let api = Api::shared();
@@ -272,21 +276,21 @@ fn a_request_with_a_name_in_its_path_is_never_a_watch() {
     assert_eq!(object["metadata"]["name"], "there");
 }
 
-/// Every value except `false` and `0` means yes, and so does no value.
+/// Every value except `false` and `0` is true, and so is a missing value.
 #[test]
 fn a_parameter_without_a_value_counts_as_true() {
     let api = Api::shared();
-    for says_yes in ["watch", "watch=", "watch=1", "watch=True", "watch=yes"] {
-        let answer = api.send(&get(format!("{CONFIG_MAPS}?timeoutSeconds=1&{says_yes}")));
+    for truthy in ["watch", "watch=", "watch=1", "watch=True", "watch=yes"] {
+        let response = api.send(&get(format!("{CONFIG_MAPS}?timeoutSeconds=1&{truthy}")));
         assert!(
-            answer.text().starts_with("{\"type\":\"ADDED\""),
-            "{says_yes}: {}",
-            answer.text()
+            response.text().starts_with("{\"type\":\"ADDED\""),
+            "{truthy}: {}",
+            response.text()
         );
     }
-    for says_no in ["watch=false", "watch=0", "watch=False"] {
-        let answer = api.send(&get(format!("{CONFIG_MAPS}?timeoutSeconds=1&{says_no}")));
-        assert_eq!(answer.ok(200)["kind"], "ConfigMapList", "{says_no}");
+    for falsy in ["watch=false", "watch=0", "watch=False"] {
+        let response = api.send(&get(format!("{CONFIG_MAPS}?timeoutSeconds=1&{falsy}")));
+        assert_eq!(response.ok(200)["kind"], "ConfigMapList", "{falsy}");
     }
 }
 
@@ -298,14 +302,17 @@ fn a_watch_ends_cleanly_at_its_timeout_after_a_last_bookmark() {
         .as_str()
         .unwrap()
         .to_owned();
-    let began = Instant::now();
+    let started = Instant::now();
     let query =
         format!("watch=true&timeoutSeconds=3&allowWatchBookmarks=true&resourceVersion={version}");
-    let events = api.watched(format!("{path}?{query}"));
-    assert!(began.elapsed() >= Duration::from_secs(3), "it ended early");
+    let events = api.collect_events(format!("{path}?{query}"));
+    assert!(
+        started.elapsed() >= Duration::from_secs(3),
+        "the watch ended early"
+    );
     assert!(!events.is_empty());
     for event in &events {
-        assert_eq!(event.what, "BOOKMARK");
+        assert_eq!(event.event_type, "BOOKMARK");
         assert!(event.revision() >= version.parse().unwrap());
         let metadata = json!({ "resourceVersion": event.version() });
         assert_eq!(
@@ -313,9 +320,9 @@ fn a_watch_ends_cleanly_at_its_timeout_after_a_last_bookmark() {
             json!({ "kind": "ConfigMap", "apiVersion": "v1", "metadata": metadata })
         );
     }
-    // A client that does not ask for bookmarks gets none.
+    // Bookmarks are only sent on request.
     let query = format!("watch=true&timeoutSeconds=1&resourceVersion={version}");
-    assert!(api.watched(format!("{path}?{query}")).is_empty());
+    assert!(api.collect_events(format!("{path}?{query}")).is_empty());
 }
 
 #[test]
@@ -349,7 +356,7 @@ fn only_the_first_table_of_a_watch_has_columns() {
         "{path}?watch=true&timeoutSeconds=1&resourceVersion={version}"
     ));
     let request = request.accept("application/json;as=Table;v=v1;g=meta.k8s.io,application/json");
-    let events = super::wire::Watch::open(&api.endpoint, &request)
+    let events = super::http_client::Watch::open(&api.endpoint, &request)
         .unwrap()
         .rest()
         .unwrap();
@@ -383,19 +390,19 @@ fn an_open_watch_ends_when_the_node_stops() {
         .unwrap()
         .signal(holdfast_testkit::Signal::TERM);
     while let Some(event) = watch.next().unwrap() {
-        assert_ne!(event.what, "ERROR");
+        assert_ne!(event.event_type, "ERROR");
     }
 }
 
 /// There are more changes than the server buffers for a watcher that does not read. The store still has them.
 #[test]
-fn a_watch_that_was_not_read_for_long_gets_every_change_once_and_continues() {
+fn stalled_watch_gets_every_change_once_and_continues() {
     const CHANGES: usize = 1500;
     let api = Api::start();
     let path = api.namespace("slow");
     let mut object = config_map("a");
-    let made = api.create(&path, &object);
-    let version = made["metadata"]["resourceVersion"].as_str().unwrap();
+    let created = api.create(&path, &object);
+    let version = created["metadata"]["resourceVersion"].as_str().unwrap();
     let mut watch = api.watch(format!("{path}?watch=true&resourceVersion={version}"));
     let mut connection = api.connect();
     let mut change = |number: usize| {
@@ -409,7 +416,7 @@ fn a_watch_that_was_not_read_for_long_gets_every_change_once_and_continues() {
     let mut number = 0;
     let mut next = || {
         let event = watch.next().unwrap().unwrap();
-        assert_eq!(event.what, "MODIFIED");
+        assert_eq!(event.event_type, "MODIFIED");
         assert_eq!(event.object["data"]["number"], number.to_string());
         number += 1;
     };
@@ -421,7 +428,7 @@ fn a_watch_that_was_not_read_for_long_gets_every_change_once_and_continues() {
 }
 
 #[test]
-fn a_watch_that_is_cut_between_two_objects_of_one_transaction_loses_neither() {
+fn watch_resumed_in_the_middle_of_a_transaction_loses_no_event() {
     let api = Api::shared();
     let maps = api.namespace("two-quotas");
     let quotas = maps.replace("configmaps", "resourcequotas");

@@ -1,81 +1,81 @@
-//! Parameters of writes, and what the server itself writes.
+//! Write options, and fields that the server sets.
 
 use std::collections::HashSet;
 
 use serde_json::{Value, json};
 
-use super::shared::{
-    Api, CONFIG_MAPS, DEPLOYMENTS, LEASES, PODS, config_map, config_map_with, deployment, lease,
-    pod, rules,
+use super::harness::{
+    Api, CONFIG_MAPS, DEPLOYMENTS, LEASES, PODS, config_map, config_map_with, deployment,
+    error_tests, lease, pod,
 };
-use super::wire::{JSON_PATCH, MERGE, STRATEGIC, delete, get, patch, post, post_text, put};
+use super::http_client::{JSON_PATCH, MERGE, STRATEGIC, delete, get, patch, post, post_raw, put};
 
 const DRY_RUN: &str = "is invalid: dryRun: Unsupported value: [\"Foo\"]: supported values: \"All\"";
 const VALIDATION: &str = "is invalid: fieldValidation: Unsupported value: \"Foo\": supported values: \"\", \"Ignore\", \"Strict\", \"Warn\"";
-const THERE: &str = "/api/v1/namespaces/default/configmaps/there";
+const EXISTING: &str = "/api/v1/namespaces/default/configmaps/there";
 
-rules! {
-    a_dry_run_is_of_all_stages_on_create: post(format!("{CONFIG_MAPS}?dryRun=Foo"), &config_map("a"))
+error_tests! {
+    unknown_dry_run_value_is_invalid_on_create: post(format!("{CONFIG_MAPS}?dryRun=Foo"), &config_map("a"))
         => 422 "Invalid" format!("CreateOptions.meta.k8s.io \"\" {DRY_RUN}").as_str();
-    a_dry_run_is_of_all_stages_on_update: put(format!("{THERE}?dryRun=Foo"), &config_map("there"))
+    unknown_dry_run_value_is_invalid_on_update: put(format!("{EXISTING}?dryRun=Foo"), &config_map("there"))
         => 422 "Invalid" format!("UpdateOptions.meta.k8s.io \"\" {DRY_RUN}").as_str();
-    a_dry_run_is_of_all_stages_on_patch: patch(MERGE, format!("{THERE}?dryRun=Foo"), "{}")
+    unknown_dry_run_value_is_invalid_on_patch: patch(MERGE, format!("{EXISTING}?dryRun=Foo"), "{}")
         => 422 "Invalid" format!("PatchOptions.meta.k8s.io \"\" {DRY_RUN}").as_str();
-    a_dry_run_is_of_all_stages_on_delete: delete(format!("{CONFIG_MAPS}/not-deleted?dryRun=Foo"))
+    unknown_dry_run_value_is_invalid_on_delete: delete(format!("{CONFIG_MAPS}/not-deleted?dryRun=Foo"))
         => 422 "Invalid" format!("DeleteOptions.meta.k8s.io \"\" {DRY_RUN}").as_str();
-    a_dry_run_is_of_all_stages_on_delete_of_a_collection: delete(format!("{CONFIG_MAPS}?labelSelector=no%3Done&dryRun=Foo"))
+    unknown_dry_run_value_is_invalid_on_delete_collection: delete(format!("{CONFIG_MAPS}?labelSelector=no%3Done&dryRun=Foo"))
         => 422 "Invalid" format!("DeleteOptions.meta.k8s.io \"\" {DRY_RUN}").as_str();
-    field_validation_is_one_of_three_on_create: post(format!("{CONFIG_MAPS}?fieldValidation=Foo"), &config_map("a"))
+    unknown_field_validation_is_invalid_on_create: post(format!("{CONFIG_MAPS}?fieldValidation=Foo"), &config_map("a"))
         => 422 "Invalid" format!("CreateOptions.meta.k8s.io \"\" {VALIDATION}").as_str();
-    field_validation_is_one_of_three_on_update: put(format!("{THERE}?fieldValidation=Foo"), &config_map("there"))
+    unknown_field_validation_is_invalid_on_update: put(format!("{EXISTING}?fieldValidation=Foo"), &config_map("there"))
         => 422 "Invalid" format!("UpdateOptions.meta.k8s.io \"\" {VALIDATION}").as_str();
-    field_validation_is_one_of_three_on_patch: patch(MERGE, format!("{THERE}?fieldValidation=Foo"), "{}")
+    unknown_field_validation_is_invalid_on_patch: patch(MERGE, format!("{EXISTING}?fieldValidation=Foo"), "{}")
         => 422 "Invalid" format!("PatchOptions.meta.k8s.io \"\" {VALIDATION}").as_str();
     a_field_manager_is_not_longer_than_128_bytes:
         post(format!("{CONFIG_MAPS}?fieldManager={}", "x".repeat(129)), &config_map("a"))
         => 422 "Invalid" "CreateOptions.meta.k8s.io \"\" is invalid: fieldManager: Too long: may not be more than 128 bytes";
-    an_apply_must_name_its_kind: patch("application/apply-patch+yaml", format!("{THERE}?fieldManager=a&force=true"), "{}")
+    an_apply_must_name_its_kind: patch("application/apply-patch+yaml", format!("{EXISTING}?fieldManager=a&force=true"), "{}")
         => 400 "BadRequest" "invalid object type: /, Kind=";
-    only_an_apply_is_forced: patch(MERGE, format!("{THERE}?force=true"), "{}")
+    force_is_only_allowed_for_apply: patch(MERGE, format!("{EXISTING}?force=true"), "{}")
         => 422 "Invalid" "PatchOptions.meta.k8s.io \"\" is invalid: force: Forbidden: may not be specified for non-apply patch";
 
-    // Updates that need a version; the error names the resource.
+    // Updates that require a resourceVersion. The error names the resource.
     a_lease_is_not_updated_without_a_version: put(format!("{LEASES}/there"), &lease("there"))
         => 422 "Invalid" "leases.coordination.k8s.io \"there\" is invalid: metadata.resourceVersion: Invalid value: 0: must be \
             specified for an update";
 
     // Bodies that are not valid patches.
-    a_merge_patch_that_ends_early_is_a_bad_request: patch(MERGE, THERE, "{")
+    truncated_merge_patch_is_a_bad_request: patch(MERGE, EXISTING, "{")
         => 400 "BadRequest" "error decoding patch: unexpected end of JSON input";
-    a_merge_patch_that_is_a_list_is_a_bad_request: patch(MERGE, THERE, "[]")
+    a_merge_patch_that_is_a_list_is_a_bad_request: patch(MERGE, EXISTING, "[]")
         => 400 "BadRequest" "error decoding patch: json: cannot unmarshal array into Go value of type map[string]interface {}";
-    a_merge_patch_that_is_nothing_is_a_bad_request: patch(MERGE, THERE, "null")
+    null_merge_patch_is_a_bad_request: patch(MERGE, EXISTING, "null")
         => 400 "BadRequest" "Invalid JSON Patch";
-    a_json_patch_that_is_an_object_is_a_bad_request: patch(JSON_PATCH, THERE, "{}")
+    a_json_patch_that_is_an_object_is_a_bad_request: patch(JSON_PATCH, EXISTING, "{}")
         => 400 "BadRequest" "error decoding patch: json: cannot unmarshal object into Go value of type []handlers.jsonPatchOp";
-    a_strategic_patch_that_is_a_list_is_a_bad_request: patch(STRATEGIC, THERE, "[]")
+    a_strategic_patch_that_is_a_list_is_a_bad_request: patch(STRATEGIC, EXISTING, "[]")
         => 400 "BadRequest" "json: cannot unmarshal array into Go value of type map[string]interface {}";
     a_strategic_patch_without_the_merge_key_is_a_bad_request:
         patch(STRATEGIC, format!("{DEPLOYMENTS}/there"), r#"{"spec":{"template":{"spec":{"containers":[{"image":"z"}]}}}}"#)
         => 400 "BadRequest" "map: map[image:z] does not contain declared merge key: name";
 
     // Patches that do not apply.
-    a_test_that_fails_is_invalid: patch(JSON_PATCH, THERE, r#"[{"op":"test","path":"/data/key","value":"other"}]"#)
+    failed_test_operation_is_invalid: patch(JSON_PATCH, EXISTING, r#"[{"op":"test","path":"/data/key","value":"other"}]"#)
         => 422 "Invalid" "the server rejected our request due to an error in our request";
-    a_replacement_of_what_is_not_there_is_invalid: patch(JSON_PATCH, THERE, r#"[{"op":"replace","path":"/data/none","value":"a"}]"#)
+    replacing_a_missing_path_is_invalid: patch(JSON_PATCH, EXISTING, r#"[{"op":"replace","path":"/data/none","value":"a"}]"#)
         => 422 "Invalid" "the server rejected our request due to an error in our request";
-    a_removal_of_what_is_not_there_is_invalid: patch(JSON_PATCH, THERE, r#"[{"op":"remove","path":"/data/none"}]"#)
+    removing_a_missing_path_is_invalid: patch(JSON_PATCH, EXISTING, r#"[{"op":"remove","path":"/data/none"}]"#)
         => 422 "Invalid" "the server rejected our request due to an error in our request";
-    an_operation_that_there_is_not_is_invalid: patch(JSON_PATCH, THERE, r#"[{"op":"none","path":"/data/key"}]"#)
+    unknown_json_patch_operation_is_invalid: patch(JSON_PATCH, EXISTING, r#"[{"op":"none","path":"/data/key"}]"#)
         => 422 "Invalid" "the server rejected our request due to an error in our request";
     a_json_patch_has_at_most_10000_operations:
-        patch(JSON_PATCH, THERE, json!(vec![json!({ "op": "test", "path": "/data/key", "value": "value" }); 10_001]).to_string())
+        patch(JSON_PATCH, EXISTING, json!(vec![json!({ "op": "test", "path": "/data/key", "value": "value" }); 10_001]).to_string())
         => 413 "RequestEntityTooLarge" "Request entity too large: The allowed maximum operations in a JSON patch is 10000, got 10001";
 }
 
 /// Patches whose result is not a valid object of its kind.
 #[test]
-fn a_patch_with_an_invalid_result_is_refused() {
+fn a_patch_with_an_invalid_result_is_rejected() {
     let api = Api::shared();
     for (media, text, part) in [
         (
@@ -101,28 +101,31 @@ fn a_patch_with_an_invalid_result_is_refused() {
             "",
         ),
     ] {
-        let answer = api.send(&patch(media, THERE, text));
-        assert_eq!((answer.status, text), (422, text), "{}", answer.text());
-        let details =
-            answer.refuses_with(422, "Invalid", " \"\" is invalid: patch: Invalid value: ");
+        let response = api.send(&patch(media, EXISTING, text));
+        assert_eq!((response.status, text), (422, text), "{}", response.text());
+        let details = response.assert_error_contains(
+            422,
+            "Invalid",
+            " \"\" is invalid: patch: Invalid value: ",
+        );
         assert_eq!(details["causes"][0]["field"], "patch");
-        assert!(answer.text().contains(part), "{}", answer.text());
+        assert!(response.text().contains(part), "{}", response.text());
     }
     // As upstream: a strategic patch ignores the kind and the version.
     assert_eq!(
         api.send(&patch(
             STRATEGIC,
-            THERE,
+            EXISTING,
             r#"{"kind":"Secret","apiVersion":"v2"}"#
         ))
         .ok(200),
-        api.read(THERE)
+        api.read(EXISTING)
     );
-    assert_eq!(api.read(THERE)["kind"], "ConfigMap");
+    assert_eq!(api.read(EXISTING)["kind"], "ConfigMap");
 }
 
 #[test]
-fn a_strict_patch_with_unknown_or_duplicate_fields_is_refused() {
+fn a_strict_patch_with_unknown_or_duplicate_fields_is_rejected() {
     let api = Api::shared();
     for (text, found) in [
         (
@@ -134,12 +137,12 @@ fn a_strict_patch_with_unknown_or_duplicate_fields_is_refused() {
             "strict decoding error: duplicate field \"data.a\"",
         ),
     ] {
-        let answer = api.send(&patch(
+        let response = api.send(&patch(
             MERGE,
-            format!("{THERE}?fieldValidation=Strict"),
+            format!("{EXISTING}?fieldValidation=Strict"),
             text,
         ));
-        answer.refuses_with(422, "Invalid", found);
+        response.assert_error_contains(422, "Invalid", found);
     }
 }
 
@@ -148,10 +151,10 @@ fn an_object_without_effect_is_accepted_with_a_warning() {
     let api = Api::shared();
     let hooks = json!({ "metadata": { "name": "readers" } });
     let path = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations";
-    let answer = api.send(&post(path, &hooks));
-    answer.ok(201);
+    let response = api.send(&post(path, &hooks));
+    response.ok(201);
     assert_eq!(
-        answer.warnings(),
+        response.warnings(),
         [
             r#"299 - "ValidatingWebhookConfiguration has no effect yet: no policy is enforced and no webhook is called""#
         ]
@@ -174,14 +177,14 @@ fn unknown_and_duplicate_fields_cause_warnings_unless_they_are_ignored() {
         r#"299 - "unknown field \"dat\"""#,
     ];
     for query in ["", "?fieldValidation=Warn"] {
-        let answer = api.send(&post_text(
+        let response = api.send(&post_raw(
             format!("{path}{query}"),
             body(if query.is_empty() { "a" } else { "b" }),
         ));
-        answer.ok(201);
-        assert_eq!(answer.warnings(), warnings);
+        response.ok(201);
+        assert_eq!(response.warnings(), warnings);
     }
-    let ignored = api.send(&post_text(
+    let ignored = api.send(&post_raw(
         format!("{path}?fieldValidation=Ignore"),
         body("c"),
     ));
@@ -196,14 +199,15 @@ fn unknown_and_duplicate_fields_cause_warnings_unless_they_are_ignored() {
 fn a_dry_run_does_everything_but_write() {
     let api = Api::shared();
     let path = api.namespace("dry-run");
-    let made = api
+    let created = api
         .send(&post(format!("{path}?dryRun=All"), &config_map("a")))
         .ok(201);
     assert!(
-        made["metadata"]["uid"].is_string() && made["metadata"]["creationTimestamp"].is_string()
+        created["metadata"]["uid"].is_string()
+            && created["metadata"]["creationTimestamp"].is_string()
     );
-    assert_eq!(made["metadata"].get("resourceVersion"), None);
-    // The version of an object that was read is refused only by a create that writes.
+    assert_eq!(created["metadata"].get("resourceVersion"), None);
+    // A resourceVersion is only rejected by a create that is not a dry run.
     let read = config_map_with("a", "resourceVersion", json!("5"));
     api.send(&post(format!("{path}?dryRun=All"), &read)).ok(201);
     assert_eq!(api.send(&get(format!("{path}/a"))).status, 404);
@@ -216,12 +220,12 @@ fn a_dry_run_does_everything_but_write() {
     let before = api.create(&path, &config_map("b"));
     let mut changed = config_map("b");
     changed["data"] = json!({ "other": "value" });
-    let answer = api
+    let response = api
         .send(&put(format!("{path}/b?dryRun=All"), &changed))
         .ok(200);
-    assert_eq!(answer["data"], changed["data"]);
+    assert_eq!(response["data"], changed["data"]);
     assert_eq!(
-        answer["metadata"]["resourceVersion"],
+        response["metadata"]["resourceVersion"],
         before["metadata"]["resourceVersion"]
     );
     let patched = api
@@ -256,12 +260,12 @@ fn an_update_without_a_version_replaces_any_existing_version() {
 }
 
 #[test]
-fn an_update_creates_missing_objects_only_for_some_kinds() {
+fn update_creates_missing_objects_only_for_some_resources() {
     let api = Api::shared();
     api.send(&put(format!("{LEASES}/made-by-put"), &lease("made-by-put")))
         .ok(201);
     api.send(&put(format!("{DEPLOYMENTS}/none"), &deployment("none")))
-        .refuses(404, "NotFound", "deployments.apps \"none\" not found");
+        .assert_error(404, "NotFound", "deployments.apps \"none\" not found");
 }
 
 #[test]
@@ -296,31 +300,31 @@ fn clients_cannot_set_the_metadata_that_the_server_manages() {
     let api = Api::shared();
     let path = api.namespace("own-part");
     let mut object = config_map("a");
-    let wished = json!({
+    let requested = json!({
         "uid": "mine", "creationTimestamp": "2001-01-01T00:00:00Z", "deletionTimestamp": "2001-01-01T00:00:00Z",
         "deletionGracePeriodSeconds": 7, "generation": 9, "selfLink": "/mine",
     });
     object["metadata"]
         .as_object_mut()
         .unwrap()
-        .extend(wished.as_object().unwrap().clone());
-    let made = api.create(&path, &object);
+        .extend(requested.as_object().unwrap().clone());
+    let created = api.create(&path, &object);
     for field in [
         "deletionTimestamp",
         "deletionGracePeriodSeconds",
         "generation",
         "selfLink",
     ] {
-        assert_eq!(made["metadata"].get(field), None, "{field}");
+        assert_eq!(created["metadata"].get(field), None, "{field}");
     }
-    assert_eq!(made["metadata"]["uid"].as_str().unwrap().len(), 36);
+    assert_eq!(created["metadata"]["uid"].as_str().unwrap().len(), 36);
     assert_ne!(
-        made["metadata"]["creationTimestamp"],
+        created["metadata"]["creationTimestamp"],
         "2001-01-01T00:00:00Z"
     );
-    let mut again = made.clone();
+    let mut again = created.clone();
     again["metadata"]["creationTimestamp"] = json!("2001-01-01T00:00:00Z");
-    assert_eq!(api.send(&put(format!("{path}/a"), &again)).ok(200), made);
+    assert_eq!(api.send(&put(format!("{path}/a"), &again)).ok(200), created);
     again["metadata"]["deletionTimestamp"] = json!("2001-01-01T00:00:00Z");
     api.send(&put(format!("{path}/a"), &again)).ok(422);
 }
@@ -359,31 +363,31 @@ fn immutable_data_cannot_be_changed() {
     object["immutable"] = json!(true);
     api.create(&path, &object);
     let change = |text: &str| api.send(&patch(MERGE, format!("{path}/a"), text));
-    let words = "Forbidden: field is immutable when `immutable` is set";
-    change(r#"{"data":{"key":"other"}}"#).refuses(
+    let detail = "Forbidden: field is immutable when `immutable` is set";
+    change(r#"{"data":{"key":"other"}}"#).assert_error(
         422,
         "Invalid",
-        &format!("ConfigMap \"a\" is invalid: data: {words}"),
+        &format!("ConfigMap \"a\" is invalid: data: {detail}"),
     );
-    change(r#"{"immutable":null}"#).refuses(
+    change(r#"{"immutable":null}"#).assert_error(
         422,
         "Invalid",
-        &format!("ConfigMap \"a\" is invalid: immutable: {words}"),
+        &format!("ConfigMap \"a\" is invalid: immutable: {detail}"),
     );
     change(r#"{"metadata":{"labels":{"may":"change"}}}"#).ok(200);
 }
 
 #[test]
-fn a_write_that_changes_nothing_makes_no_revision() {
+fn no_op_write_creates_no_revision() {
     let api = Api::shared();
     let path = api.namespace("no-op");
-    let made = api.create(&path, &config_map("a"));
+    let created = api.create(&path, &config_map("a"));
     let at = format!("{path}/a");
     let same = [
-        put(at.as_str(), &made),
+        put(at.as_str(), &created),
         put(at.as_str(), &config_map("a")),
         patch(MERGE, at.as_str(), "{}"),
-        patch(MERGE, at.as_str(), made.to_string()),
+        patch(MERGE, at.as_str(), created.to_string()),
         patch(
             MERGE,
             at.as_str(),
@@ -398,25 +402,25 @@ fn a_write_that_changes_nothing_makes_no_revision() {
         ),
     ];
     for request in same {
-        assert_eq!(api.send(&request).ok(200), made, "{request:?}");
+        assert_eq!(api.send(&request).ok(200), created, "{request:?}");
     }
-    assert_eq!(api.read(&at), made);
+    assert_eq!(api.read(&at), created);
 }
 
 #[test]
-fn a_service_has_a_port_for_health_checks_for_as_long_as_it_needs_one() {
+fn health_check_node_port_is_allocated_only_while_needed() {
     let api = Api::shared();
     let path = api.namespace("health").replace("configmaps", "services");
     let service = json!({ "metadata": { "name": "a" }, "spec": {
         "type": "LoadBalancer", "externalTrafficPolicy": "Local", "allocateLoadBalancerNodePorts": false,
         "ports": [{ "port": 80 }] } });
-    let made = api.create(&path, &service);
-    let port = made["spec"]["healthCheckNodePort"].as_i64().unwrap();
+    let created = api.create(&path, &service);
+    let port = created["spec"]["healthCheckNodePort"].as_i64().unwrap();
     assert!((30_000..=32_767).contains(&port), "{port}");
     let key = format!("/registry/ranges/servicenodeports/{port}");
     assert_eq!(api.stored(&key).len(), 1);
     let at = format!("{path}/a");
-    assert_eq!(api.send(&put(at.as_str(), &service)).ok(200), made);
+    assert_eq!(api.send(&put(at.as_str(), &service)).ok(200), created);
     let everywhere = r#"{"spec":{"externalTrafficPolicy":"Cluster"}}"#;
     let changed = api.send(&patch(MERGE, at.as_str(), everywhere)).ok(200);
     assert_eq!(changed["spec"].get("healthCheckNodePort"), None);
@@ -425,13 +429,13 @@ fn a_service_has_a_port_for_health_checks_for_as_long_as_it_needs_one() {
 
 #[test]
 fn a_pod_that_names_no_priority_class_gets_the_default_one() {
-    // The default is for all namespaces, so this node is for this test alone.
+    // The default applies to all namespaces, so this test needs a dedicated node.
     let api = Api::start();
     let class = json!({
         "metadata": { "name": "usual" }, "value": 7, "globalDefault": true, "preemptionPolicy": "Never",
     });
-    let made = api.create(PODS, &pod("before"));
-    assert_eq!(made["spec"]["priority"], 0);
+    let created = api.create(PODS, &pod("before"));
+    assert_eq!(created["spec"]["priority"], 0);
     api.create("/apis/scheduling.k8s.io/v1/priorityclasses", &class);
     let spec = api.create(PODS, &pod("after"))["spec"].take();
     let given = ["priorityClassName", "priority", "preemptionPolicy"].map(|name| &spec[name]);
@@ -439,8 +443,8 @@ fn a_pod_that_names_no_priority_class_gets_the_default_one() {
 }
 
 #[test]
-fn an_event_says_why_a_pod_stays_pending_unless_a_scheduler_runs() {
-    // Whether a scheduler runs is the same for all namespaces, so this node is for this test alone.
+fn pending_pod_gets_a_failed_scheduling_event_unless_a_scheduler_runs() {
+    // The scheduler's lease affects all namespaces, so this test needs a dedicated node.
     let api = Api::start();
     let reasons = |name: &str| {
         let query = format!("fieldSelector=involvedObject.name%3D{name}");
@@ -450,20 +454,20 @@ fn an_event_says_why_a_pod_stays_pending_unless_a_scheduler_runs() {
             .map(|event| event["reason"].as_str().unwrap().to_owned())
             .collect::<Vec<_>>()
     };
-    let made = api.create(PODS, &pod("alone"));
+    let created = api.create(PODS, &pod("alone"));
     assert_eq!(reasons("alone"), ["FailedScheduling"]);
-    let now = made["metadata"]["creationTimestamp"].as_str().unwrap();
-    let held = json!({
+    let now = created["metadata"]["creationTimestamp"].as_str().unwrap();
+    let scheduler_lease = json!({
         "metadata": { "name": "kube-scheduler" },
         "spec": { "holderIdentity": "a", "leaseDurationSeconds": 15, "renewTime": now.replace('Z', ".000000Z") },
     });
     let leases = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
-    api.create(leases, &held);
+    api.create(leases, &scheduler_lease);
     api.create(PODS, &pod("scheduled"));
     assert!(reasons("scheduled").is_empty());
 }
 
-/// Creates a quota of this many config maps; the path of the quota.
+/// Creates a quota that allows `hard` ConfigMaps and returns its path.
 fn quota(api: &Api, namespace: &str, path: &str, hard: usize) -> String {
     let quotas = path.replace("configmaps", "resourcequotas");
     let hard = json!({ "hard": { "configmaps": hard.to_string() } });
@@ -478,16 +482,16 @@ fn concurrent_creates_never_exceed_a_quota() {
     let api = Api::shared();
     let path = api.namespace("quota-race");
     let quota = quota(&api, "quota-race", &path, HARD);
-    let made: usize = std::thread::scope(|scope| {
+    let created: usize = std::thread::scope(|scope| {
         let writers: Vec<_> = (0..8)
             .map(|writer| {
                 let (api, path) = (&api, &path);
                 scope.spawn(move || {
-                    let answers = (0..5).map(|number| {
+                    let responses = (0..5).map(|number| {
                         let object = config_map(&format!("w{writer}-{number}"));
                         api.send(&post(path.as_str(), &object)).status
                     });
-                    answers.filter(|status| *status == 201).count()
+                    responses.filter(|status| *status == 201).count()
                 })
             })
             .collect();
@@ -496,7 +500,7 @@ fn concurrent_creates_never_exceed_a_quota() {
             .map(|writer| writer.join().unwrap())
             .sum()
     });
-    assert_eq!(made, HARD);
+    assert_eq!(created, HARD);
     let items = api.read(&path)["items"].as_array().unwrap().len();
     assert_eq!(items, HARD);
     let used = &api.read(&quota)["status"]["used"]["configmaps"];
@@ -509,19 +513,19 @@ fn deleting_an_object_frees_its_quota() {
     let path = api.namespace("quota-back");
     let quota = quota(&api, "quota-back", &path, 1);
     api.create(&path, &config_map("a"));
-    let refused = api.send(&post(path.as_str(), &config_map("b")));
-    let why = "configmaps \"b\" is forbidden: exceeded quota: quota, requested: configmaps=1, used: configmaps=1, \
+    let rejected = api.send(&post(path.as_str(), &config_map("b")));
+    let message = "configmaps \"b\" is forbidden: exceeded quota: quota, requested: configmaps=1, used: configmaps=1, \
                limited: configmaps=1";
-    refused.refuses(403, "Forbidden", why);
+    rejected.assert_error(403, "Forbidden", message);
     api.send(&delete(format!("{path}/a"))).ok(200);
-    api.wait(&quota, |answer| {
-        answer.json()["status"]["used"]["configmaps"] == "0"
+    api.wait(&quota, |response| {
+        response.json()["status"]["used"]["configmaps"] == "0"
     });
     api.create(&path, &config_map("b"));
 }
 
 #[test]
-fn an_object_that_is_too_large_with_its_owners_is_stored_without_them() {
+fn managed_fields_are_dropped_if_they_make_an_object_too_large() {
     let api = Api::start();
     let path = "/api/v1/namespaces/default/configmaps";
     let data: serde_json::Map<_, _> = (0..4000)
@@ -538,19 +542,25 @@ fn an_object_that_is_too_large_with_its_owners_is_stored_without_them() {
 }
 
 #[test]
-fn owners_that_a_client_sends_out_of_order_still_lose_changed_fields() {
+fn unsorted_managed_fields_from_a_client_still_lose_changed_fields() {
     let api = Api::shared();
     let path = format!("{CONFIG_MAPS}/unsorted");
     let text = r#"{"apiVersion":"v1","kind":"ConfigMap","data":{"a":"1","z":"1"},"metadata":{"name":"unsorted"}}"#;
-    api.send(&post_text(CONFIG_MAPS, text)).ok(201);
-    let owners = r#"{"metadata":{"managedFields":[{"manager":"first","operation":"Update","apiVersion":"v1",
+    api.send(&post_raw(CONFIG_MAPS, text)).ok(201);
+    let managed_fields = r#"{"metadata":{"managedFields":[{"manager":"first","operation":"Update","apiVersion":"v1",
         "fieldsType":"FieldsV1","fieldsV1":{"f:data":{"f:z":{},"f:a":{}}}}]}}"#;
-    api.send(&patch(MERGE, &path, owners)).ok(200);
+    api.send(&patch(MERGE, &path, managed_fields)).ok(200);
     let change = r#"{"data":{"a":"2"}}"#;
     let changed = api.send(&patch(MERGE, format!("{path}?fieldManager=second"), change));
-    let owners = &changed.ok(200)["metadata"]["managedFields"];
-    assert_eq!(owners[0]["fieldsV1"], json!({ "f:data": { "f:z": {} } }));
-    assert_eq!(owners[1]["fieldsV1"], json!({ "f:data": { "f:a": {} } }));
+    let managed_fields = &changed.ok(200)["metadata"]["managedFields"];
+    assert_eq!(
+        managed_fields[0]["fieldsV1"],
+        json!({ "f:data": { "f:z": {} } })
+    );
+    assert_eq!(
+        managed_fields[1]["fieldsV1"],
+        json!({ "f:data": { "f:a": {} } })
+    );
 }
 
 #[test]

@@ -5,14 +5,14 @@ use holdfast_proto::etcd::etcdserverpb::{HashKvRequest, MoveLeaderRequest};
 use holdfast_testkit::{Cluster, check, eventually_async};
 
 pub(crate) trait Clients {
-    /// A client that talks to one member and never retries.
+    /// Returns a client that connects to one member and never retries.
     async fn client(&self, index: usize) -> Client;
 
     async fn status(&self, index: usize) -> Status {
         self.client(index).await.status().await.unwrap()
     }
 
-    /// Retries a put until it succeeds: the leader may be changing.
+    /// Retries a put until it succeeds, since an election may be in progress.
     async fn put(&self, index: usize, key: &str, value: &str) {
         let client = self.client(index).await;
         eventually_async("a put", async || {
@@ -21,11 +21,11 @@ pub(crate) trait Clients {
         .await;
     }
 
-    /// Makes a member the leader.
+    /// Transfers leadership to a member.
     async fn move_leader(&self, index: usize);
 
-    /// Waits until all members hold the same data at the same revision.
-    async fn agree(&self);
+    /// Waits until all members have the same hash at the same revision.
+    async fn wait_for_consistency(&self);
 }
 
 impl Clients for Cluster {
@@ -41,7 +41,7 @@ impl Clients for Cluster {
         eventually_async("the leadership transfer", async || {
             let leader = self.leader();
             if leader != index {
-                // This may fail: the member may lag behind, or the leader may be changing.
+                // This may fail if the member lags or an election is in progress.
                 let mut maintenance = self.client(leader).await.maintenance();
                 let _ = maintenance
                     .move_leader(MoveLeaderRequest { target_id })
@@ -52,7 +52,7 @@ impl Clients for Cluster {
         .await;
     }
 
-    async fn agree(&self) {
+    async fn wait_for_consistency(&self) {
         eventually_async("equal hashes", async || {
             let mut hashes = Vec::new();
             for index in 0..self.nodes.len() {

@@ -1,4 +1,4 @@
-//! A leader whose disk is full or slow lets another member lead, and writes continue.
+//! A leader with a full or slow disk transfers leadership, and writes continue.
 
 use holdfast_testkit::disk::Disk;
 use holdfast_testkit::fault::Fault;
@@ -6,21 +6,21 @@ use holdfast_testkit::{Cluster, eventually_async};
 
 use crate::clients::Clients as _;
 
-/// Writes through the second member until the first member no longer leads.
-async fn is_replaced(cluster: &Cluster) {
+/// Writes through the second member until the first member is no longer the leader.
+async fn wait_for_new_leader(cluster: &Cluster) {
     let client = cluster.client(1).await;
     eventually_async("another leader", async || {
         let _ = client.put("meanwhile", "value").await;
         cluster.leader() != 0
     })
     .await;
-    for place in [1, 2] {
-        cluster.put(place, "after", "value").await;
+    for index in [1, 2] {
+        cluster.put(index, "after", "value").await;
     }
 }
 
 #[tokio::test]
-async fn a_leader_with_a_full_disk_lets_another_lead() {
+async fn leader_with_a_full_disk_transfers_leadership() {
     let mut cluster = Cluster::new(3).election_timeout(1000);
     let Some(disk) = Disk::at(cluster.path(0), 3 << 30) else {
         return;
@@ -28,26 +28,27 @@ async fn a_leader_with_a_full_disk_lets_another_lead() {
     cluster.start_all();
     cluster.move_leader(0).await;
     cluster.put(1, "before", "value").await;
-    disk.leave(8 << 20);
-    is_replaced(&cluster).await;
-    // The member with the full disk tells its clients why it refuses.
-    let refused = cluster.client(0).await.put("here", "value").await;
-    let refused = refused.unwrap_err().to_string();
-    assert!(refused.contains("space"), "{refused}");
+    disk.fill_leaving(8 << 20);
+    wait_for_new_leader(&cluster).await;
+    // The member with the full disk rejects writes with an explanation.
+    let rejected = cluster.client(0).await.put("here", "value").await;
+    let rejected = rejected.unwrap_err().to_string();
+    assert!(rejected.contains("space"), "{rejected}");
     disk.clear();
     cluster.put(0, "here", "value").await;
-    cluster.agree().await;
+    cluster.wait_for_consistency().await;
     cluster.nodes.clear();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_with_a_slow_disk_lets_another_lead() {
+async fn leader_with_a_slow_disk_transfers_leadership() {
     let mut cluster = Cluster::new(3).started();
     cluster.move_leader(0).await;
-    // A new leader opens its connections first, and each one waits for a sync. If the disk were slow already, the others
-    // would elect another leader before this one hands over. A write and a read show that the connections are there.
+    // A new leader first opens its replication streams, each of which waits for a sync. If the disk were already slow,
+    // the followers would elect a new leader before this one could transfer leadership. A write and a read prove that
+    // the streams are established.
     cluster.put(0, "before", "value").await;
-    cluster.agree().await;
+    cluster.wait_for_consistency().await;
     cluster.client(0).await.get("before").await.unwrap();
     let _slow = Fault::new(cluster.node(0), &[], "fdatasync", "delay_enter=3500ms");
     let client = cluster.client(1).await;
@@ -56,7 +57,7 @@ async fn a_leader_with_a_slow_disk_lets_another_lead() {
             let _ = client.put("meanwhile", "value").await;
         }
     });
-    // The disk counts as slow after ten seconds.
+    // The disk is considered slow after ten seconds.
     let line = tokio::task::block_in_place(|| {
         cluster
             .node(0)
@@ -67,5 +68,5 @@ async fn a_leader_with_a_slow_disk_lets_another_lead() {
         "{line}"
     );
     writes.abort();
-    is_replaced(&cluster).await;
+    wait_for_new_leader(&cluster).await;
 }

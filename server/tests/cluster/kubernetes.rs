@@ -1,24 +1,24 @@
-//! What kube-apiserver does with its store, over mutual TLS: its storage package alone, and a whole control plane.
+//! Runs kube-apiserver's workload over mutual TLS: its storage package alone, and a whole control plane.
 //!
-//! The Go program that does it is in `tests/kube_apiserver`.
+//! The Go test program is in `tests/kube_apiserver`.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use holdfast_client::Client;
-use holdfast_testkit::certificates::Authority;
+use holdfast_testkit::certificates::CertificateAuthority;
 use holdfast_testkit::{Cluster, NAMES, Signal, eventually, eventually_async};
 use rustix::process::{Pid, kill_process};
 use tempfile::TempDir;
 
-/// A program that runs. If the test fails, it shows what the program said.
-struct Program {
+/// A running child process. Its output is printed if the test fails.
+struct Process {
     child: Child,
     log: PathBuf,
 }
 
-impl Program {
+impl Process {
     fn start(command: &mut Command, log: PathBuf) -> Self {
         let file = File::create(&log).unwrap();
         let child = command
@@ -31,42 +31,45 @@ impl Program {
     }
 
     /// Starts a test of `kube-apiserver-check`.
-    fn check(test: &str, folder: &Path, variables: &[(&str, String)]) -> Self {
+    fn check(test: &str, dir: &Path, variables: &[(&str, String)]) -> Self {
         let mut command = Command::new(holdfast_testkit::tool("kube-apiserver-check"));
         command
             .args(["-test.timeout=5m", "-test.run", &format!("^{test}$")])
             .envs(variables.iter().cloned());
-        Self::start(&mut command, folder.join("check.log"))
+        Self::start(&mut command, dir.join("check.log"))
     }
 
-    /// Waits until it says something.
+    /// Waits until its output contains `text`.
     fn wait_for(&mut self, text: &str) {
         eventually(text, || {
-            assert!(self.child.try_wait().unwrap().is_none(), "it has ended");
+            assert!(
+                self.child.try_wait().unwrap().is_none(),
+                "the process has exited"
+            );
             std::fs::read_to_string(&self.log).unwrap().contains(text)
         });
     }
 
-    /// Closes its standard input, and waits until it has ended.
-    fn ends_well(mut self) {
+    /// Closes its stdin and asserts that it exits successfully.
+    fn assert_exits_successfully(mut self) {
         let status = self.child.wait().unwrap();
         assert!(status.success(), "{status}");
     }
 }
 
-impl Drop for Program {
+impl Drop for Process {
     fn drop(&mut self) {
-        // It may have ended already.
+        // It may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
         if std::thread::panicking() {
-            let said = std::fs::read(&self.log).unwrap_or_default();
-            eprintln!("{}", String::from_utf8_lossy(&said));
+            let log = std::fs::read(&self.log).unwrap_or_default();
+            eprintln!("{}", String::from_utf8_lossy(&log));
         }
     }
 }
 
-/// A client of each member. The folder has the certificates.
+/// Returns a client for each member, using the certificates in `pki`.
 async fn clients(pki: &Path, endpoints: &[String]) -> Vec<Client> {
     let read = |name: &str| std::fs::read(pki.join(name)).unwrap();
     let options = holdfast_client::Options {
@@ -75,7 +78,7 @@ async fn clients(pki: &Path, endpoints: &[String]) -> Vec<Client> {
             certificate: read("admin.crt"),
             key: read("admin.key"),
         },
-        ..client::Options::default()
+        ..holdfast_client::Options::default()
     };
     let mut clients = Vec::new();
     for endpoint in endpoints {
@@ -84,8 +87,8 @@ async fn clients(pki: &Path, endpoints: &[String]) -> Vec<Client> {
     clients
 }
 
-/// Waits until a member has seen a hundred more changes.
-async fn goes_on(member: &Client) {
+/// Waits until the member's revision has advanced by 100.
+async fn wait_for_progress(member: &Client) {
     let first = eventually_async("a status", async || member.status().await).await;
     eventually_async("100 more revisions", async || {
         member
@@ -96,29 +99,29 @@ async fn goes_on(member: &Client) {
     .await;
 }
 
-fn succeeds(command: &mut Command) {
+fn run(command: &mut Command) {
     let output = command.output().unwrap();
-    let complaint = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{command:?}: {complaint}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{command:?}: {stderr}");
 }
 
-/// Starts three members that talk only to those who show a certificate, and says where they take clients. The
-/// certificates are in the cluster's folder.
+/// Starts three members that require client certificates, and returns their client URLs. The certificates are in the
+/// cluster's directory.
 fn start() -> (Cluster, [String; NAMES.len()]) {
     let mut cluster = Cluster::new(3).election_timeout(1000);
-    let authority = Authority::new(cluster.folder.path(), "ca");
-    authority.issue("admin", &[]);
+    let ca = CertificateAuthority::new(cluster.dir.path(), "ca");
+    ca.issue("admin", &[]);
     let endpoints = NAMES.map(|_| format!("https://127.0.0.1:{}", holdfast_testkit::free_port()));
-    for (place, name) in NAMES.iter().enumerate() {
-        authority.issue(name, &["127.0.0.1"]);
-        cluster.peers[place] = cluster.peers[place].replace("http:", "https:");
-        let file = |kind: &str| authority.file(&format!("{name}.{kind}"));
-        let flags = &mut cluster.flags[place];
+    for (index, name) in NAMES.iter().enumerate() {
+        ca.issue(name, &["127.0.0.1"]);
+        cluster.peers[index] = cluster.peers[index].replace("http:", "https:");
+        let file = |kind: &str| ca.file(&format!("{name}.{kind}"));
+        let flags = &mut cluster.flags[index];
         for port in ["", "peer-"] {
             flags.extend([
                 format!("--{port}cert-file={}", file("crt")),
                 format!("--{port}key-file={}", file("key")),
-                format!("--{port}trusted-ca-file={}", authority.file("ca.crt")),
+                format!("--{port}trusted-ca-file={}", ca.file("ca.crt")),
                 format!("--{port}client-cert-auth"),
             ]);
         }
@@ -128,13 +131,10 @@ fn start() -> (Cluster, [String; NAMES.len()]) {
     (cluster, endpoints)
 }
 
-/// What a test of the storage package needs to know.
+/// Returns the environment variables for a test of the storage package.
 fn variables(cluster: &Cluster, endpoints: &[String]) -> [(&'static str, String); 2] {
-    let folder = cluster.folder.path().display();
-    [
-        ("ENDPOINTS", endpoints.join(",")),
-        ("PKI", folder.to_string()),
-    ]
+    let dir = cluster.dir.path().display();
+    [("ENDPOINTS", endpoints.join(",")), ("PKI", dir.to_string())]
 }
 
 #[test]
@@ -142,76 +142,76 @@ fn variables(cluster: &Cluster, endpoints: &[String]) -> [(&'static str, String)
 fn kube_apiservers_storage_package_passes_its_own_tests() {
     let (cluster, endpoints) = start();
     let variables = variables(&cluster, &endpoints);
-    Program::check("TestStorage", cluster.folder.path(), &variables).ends_well();
+    Process::check("TestStorage", cluster.dir.path(), &variables).assert_exits_successfully();
 }
 
 #[tokio::test]
 #[ignore = "make test-long PARTS=clients"]
 async fn kube_apiservers_storage_package_loses_nothing_while_members_are_killed() {
     let (mut cluster, endpoints) = start();
-    let folder = cluster.folder.path().to_owned();
-    let members = clients(&folder, &endpoints).await;
+    let dir = cluster.dir.path().to_owned();
+    let members = clients(&dir, &endpoints).await;
     let variables = variables(&cluster, &endpoints);
-    let check = Program::check("TestChangesThroughStorage", &folder, &variables);
-    goes_on(&members[0]).await;
-    for place in 0..NAMES.len() {
-        cluster.kill(place);
-        goes_on(&members[(place + 1) % NAMES.len()]).await;
-        cluster.restart(place);
-        goes_on(&members[place]).await;
+    let check = Process::check("TestChangesThroughStorage", &dir, &variables);
+    wait_for_progress(&members[0]).await;
+    for index in 0..NAMES.len() {
+        cluster.kill(index);
+        wait_for_progress(&members[(index + 1) % NAMES.len()]).await;
+        cluster.restart(index);
+        wait_for_progress(&members[index]).await;
     }
-    check.ends_well();
+    check.assert_exits_successfully();
 }
 
 #[tokio::test]
 #[ignore = "make test-long PARTS=control-plane"]
 async fn a_control_plane_loses_nothing_while_members_are_killed() {
     let holdfast = env!("CARGO_BIN_EXE_holdfast-tested");
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let base_port = holdfast_testkit::free_base_port();
     let tools = holdfast_testkit::tools().join("bin");
     let path = std::env::var("PATH").unwrap();
     let script =
         Path::new(env!("CARGO_MANIFEST_DIR")).join("../../jepsen/kubernetes/control-plane.sh");
-    let mut control_plane = Program::start(
+    let mut control_plane = Process::start(
         Command::new(script)
             .env("PATH", format!("{}:{path}", tools.display()))
-            .env("FOLDER", folder.path())
+            .env("FOLDER", dir.path())
             .env("BASE_PORT", base_port.to_string())
-            // The members leave the end of their block free.
+            // The members do not use the end of their port range.
             .env("API_PORT", (base_port + 29).to_string())
             .env("BINARY", holdfast),
-        folder.path().join("control-plane.log"),
+        dir.path().join("control-plane.log"),
     );
     control_plane.wait_for("Ctrl-C ends everything");
-    let config = folder.path().join("admin.kubeconfig");
+    let config = dir.path().join("admin.kubeconfig");
     let kubectl = |line: &str| {
         let mut command = Command::new(tools.join("kubectl"));
         command.arg("--kubeconfig").arg(&config);
-        succeeds(command.args(line.split(' ')));
+        run(command.args(line.split(' ')));
     };
     kubectl("create deployment web --image=web --replicas=3");
 
-    let endpoints = [0, 10, 20].map(|more| format!("https://127.0.0.1:{}", base_port + more));
-    let members = clients(&folder.path().join("pki"), &endpoints).await;
+    let endpoints = [0, 10, 20].map(|offset| format!("https://127.0.0.1:{}", base_port + offset));
+    let members = clients(&dir.path().join("pki"), &endpoints).await;
     let variables = [("KUBECONFIG", config.display().to_string())];
-    let check = Program::check("TestChangesThroughServer", folder.path(), &variables);
-    goes_on(&members[0]).await;
-    for (place, name) in ["n1", "n2", "n3"].into_iter().enumerate() {
-        let pid = std::fs::read_to_string(folder.path().join(name).join("member/lock")).unwrap();
+    let check = Process::check("TestChangesThroughServer", dir.path(), &variables);
+    wait_for_progress(&members[0]).await;
+    for (index, name) in ["n1", "n2", "n3"].into_iter().enumerate() {
+        let pid = std::fs::read_to_string(dir.path().join(name).join("member/lock")).unwrap();
         let pid = Pid::from_raw(pid.trim().parse().unwrap()).unwrap();
         kill_process(pid, Signal::KILL).unwrap();
-        goes_on(&members[(place + 1) % members.len()]).await;
+        wait_for_progress(&members[(index + 1) % members.len()]).await;
         let mut restart = Command::new(holdfast);
         restart.args(["dev", "restart", name, "--data-dir"]);
-        succeeds(restart.arg(folder.path()));
-        goes_on(&members[place]).await;
+        run(restart.arg(dir.path()));
+        wait_for_progress(&members[index]).await;
     }
-    check.ends_well();
+    check.assert_exits_successfully();
 
-    // The controllers have gone on, too.
+    // The controllers still work too.
     kubectl("scale deployment/web --replicas=5");
     kubectl("wait deployment/web --for=jsonpath={.status.replicas}=5 --timeout=60s");
     kill_process(Pid::from_child(&control_plane.child), Signal::TERM).unwrap();
-    control_plane.ends_well();
+    control_plane.assert_exits_successfully();
 }

@@ -1,16 +1,16 @@
-//! Several real members: elections, lost and old data folders, absurd messages, upgrades, recovery.
+//! Multi-process cluster tests: elections, lost and stale data directories, forged messages, upgrades and recovery.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
+mod auth;
 mod clients;
+mod data_dirs;
 mod disks;
-mod folders;
-mod forged;
+mod forged_messages;
 mod kubernetes;
 mod members;
-mod minority;
+mod quorum_loss;
 mod recover;
 mod tls;
 mod upgrade;
-mod users;
 mod watches;

@@ -1,4 +1,4 @@
-//! Several members are one store: real processes, real connections.
+//! Replication, membership changes and leases, with real processes and connections.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ use holdfast_testkit::{
 use tempfile::TempDir;
 
 use crate::clients::Clients as _;
-use crate::upgrade::NEXT;
+use crate::upgrade::NEXT_VERSION;
 
 fn serializable() -> ListOptions {
     ListOptions {
@@ -30,8 +30,8 @@ fn serializable() -> ListOptions {
 #[tokio::test]
 async fn a_write_at_any_member_can_be_read_at_every_member() {
     let cluster = Cluster::new(3).started();
-    for (place, name) in NAMES.iter().enumerate() {
-        let writer = cluster.client(place).await;
+    for (index, name) in NAMES.iter().enumerate() {
+        let writer = cluster.client(index).await;
         for number in 0..20 {
             let key = format!("{name}-{number}");
             writer.put(key.clone(), "value").await.unwrap();
@@ -44,11 +44,11 @@ async fn a_write_at_any_member_can_be_read_at_every_member() {
     }
     let status = cluster.status(0).await;
     assert_eq!(status.revision, 61);
-    cluster.agree().await;
+    cluster.wait_for_consistency().await;
 }
 
 #[tokio::test]
-async fn a_killed_leader_is_replaced_and_comes_back() {
+async fn killed_leader_is_replaced_and_rejoins() {
     let mut cluster = Cluster::new(3).election_timeout(700).started();
     cluster.put(0, "before", "1").await;
     for round in 0..2 {
@@ -60,38 +60,38 @@ async fn a_killed_leader_is_replaced_and_comes_back() {
         assert!(found.is_some());
         cluster.restart(leader);
     }
-    cluster.agree().await;
-    // Kill all members at once: acknowledged writes are still there.
-    for place in 0..NAMES.len() {
-        cluster.kill(place);
+    cluster.wait_for_consistency().await;
+    // Acknowledged writes survive killing all members at the same time.
+    for index in 0..NAMES.len() {
+        cluster.kill(index);
     }
-    for place in 0..NAMES.len() {
-        cluster.nodes[place] = Some(cluster.launch(place));
+    for index in 0..NAMES.len() {
+        cluster.nodes[index] = Some(cluster.launch(index));
     }
-    for place in 0..NAMES.len() {
-        cluster.await_ready(place);
-        let client = cluster.client(place).await;
+    for index in 0..NAMES.len() {
+        cluster.await_ready(index);
+        let client = cluster.client(index).await;
         let found = client.get("during").await.unwrap().unwrap();
         assert_eq!(&*found.value, b"1");
     }
-    cluster.agree().await;
+    cluster.wait_for_consistency().await;
 }
 
 #[tokio::test]
-async fn a_member_without_a_majority_refuses_requests_but_allows_local_reads() {
+async fn member_without_quorum_serves_only_serializable_reads() {
     let mut cluster = Cluster::new(3).election_timeout(700).started();
     cluster.put(0, "key", "value").await;
-    cluster.agree().await;
+    cluster.wait_for_consistency().await;
     let leader = cluster.leader();
     let others = [(leader + 1) % 3, (leader + 2) % 3];
     for other in others {
         cluster.node(other).signal(Signal::STOP);
     }
-    // First the leader does not know yet that it is alone, then it does.
+    // The first iteration runs before the leader notices that it has lost quorum, the second after.
     for _ in 0..2 {
         let client = cluster.client(leader).await;
-        let refused = client.put("key", "other").await;
-        assert!(refused.is_err());
+        let rejected = client.put("key", "other").await;
+        assert!(rejected.is_err());
         assert!(client.get("key").await.is_err());
         let list = client.list_with("key", serializable()).await.unwrap();
         assert_eq!(&*list.kvs[0].value, b"value");
@@ -100,12 +100,12 @@ async fn a_member_without_a_majority_refuses_requests_but_allows_local_reads() {
         cluster.node(other).signal(Signal::CONT);
     }
     cluster.put(others[0], "after", "1").await;
-    cluster.agree().await;
+    cluster.wait_for_consistency().await;
 }
 
 #[tokio::test]
-async fn a_stopping_leader_hands_over_its_leadership_first() {
-    // Without the handover, the next leader would come after ten seconds.
+async fn leader_transfers_leadership_on_shutdown() {
+    // Without the transfer, the next election would start only after ten seconds.
     let mut cluster = Cluster::new(3).election_timeout(10_000).started();
     cluster.put(0, "key", "value").await;
     let leader = cluster.leader();
@@ -132,7 +132,7 @@ async fn leadership_is_moved_by_the_real_etcdctl() {
     let target = (leader + 1) % NAMES.len();
     let id = cluster.status(target).await.member_id;
     let endpoints: Vec<_> = (0..NAMES.len())
-        .map(|place| cluster.node(place).endpoint.clone())
+        .map(|index| cluster.node(index).endpoint.clone())
         .collect();
     let run = |endpoint: &str, id: u64| {
         let output = Command::new(holdfast_testkit::etcdctl())
@@ -149,11 +149,11 @@ async fn leadership_is_moved_by_the_real_etcdctl() {
     let (moved, text) = run(&endpoints[target], 7);
     assert!(!moved && text.contains("bad leader transferee"), "{text}");
     cluster.put(0, "key", "value").await;
-    cluster.agree().await;
+    cluster.wait_for_consistency().await;
 }
 
-/// Runs etcdctl until it succeeds.
-pub(crate) fn insist(endpoint: &str, arguments: &[&str]) -> String {
+/// Retries etcdctl until it succeeds.
+pub(crate) fn retry_etcdctl(endpoint: &str, arguments: &[&str]) -> String {
     eventually(&format!("etcdctl {arguments:?}"), || {
         let output = Command::new(holdfast_testkit::etcdctl())
             .args(["--endpoints", endpoint])
@@ -178,8 +178,8 @@ async fn members_are_added_and_removed_with_the_real_etcdctl() {
     let endpoint = cluster.node(leader).endpoint.clone();
     let peer = format!("http://127.0.0.1:{}", holdfast_testkit::free_port());
     let url = format!("--peer-urls={peer}");
-    // As in etcd, a cluster refuses this in its first five seconds.
-    let added = insist(&endpoint, &["member", "add", "d", "--learner", &url]);
+    // As in etcd, a cluster rejects this during its first five seconds.
+    let added = retry_etcdctl(&endpoint, &["member", "add", "d", "--learner", &url]);
     assert!(added.contains("added as learner"), "{added}");
     let id = added.split_whitespace().nth(1).unwrap().to_owned();
 
@@ -200,8 +200,8 @@ async fn members_are_added_and_removed_with_the_real_etcdctl() {
         "--initial-cluster",
         &members.join(","),
     ];
-    let folder = cluster.folder.path().join("d");
-    let mut fourth = Node::launch(&[], &folder, &flags);
+    let dir = cluster.dir.path().join("d");
+    let mut fourth = Node::launch(&[], &dir, &flags);
     fourth.wait_for_log("ready to serve client requests");
     let client = holdfast_client::raw::connect(fourth.endpoint.clone())
         .await
@@ -212,25 +212,25 @@ async fn members_are_added_and_removed_with_the_real_etcdctl() {
         "{error}"
     );
     let list = client.list_with("key-49", serializable()).await.unwrap();
-    assert_eq!(list.kvs.len(), 1, "it has what was written before it came");
+    assert_eq!(list.kvs.len(), 1, "the learner should have earlier writes");
 
-    // Ask a follower: the leader tells it how far the learner is.
+    // Promote through a follower, which gets the learner's progress from the leader.
     let follower = (leader + 1) % NAMES.len();
     let follower = cluster.node(follower).endpoint.clone();
-    insist(&follower, &["member", "promote", &id]);
+    retry_etcdctl(&follower, &["member", "promote", &id]);
     eventually_async("a write through the new voter", async || {
         client.put("from-d", "value").await
     })
     .await;
 
-    // Remove the leader: it says why it ends. One of the others is dead, so the change still needs the leader.
+    // Remove the leader, which logs why it exits. Another member is down, so the change needs the leader for quorum.
     let leader = cluster.leader();
     let dead = (leader + 2) % NAMES.len();
     cluster.kill(dead);
     let status = cluster.status(leader).await;
     let id = format!("{:x}", status.member_id);
-    // Ask a member that stays: the leader may end before it has answered.
-    insist(&fourth.endpoint, &["member", "remove", &id]);
+    // Send the request to a remaining member: the leader may exit before it responds.
+    retry_etcdctl(&fourth.endpoint, &["member", "remove", &id]);
     let removed = cluster.nodes[leader].take().unwrap();
     let (code, log) = removed.wait();
     assert_eq!(code, Some(1));
@@ -243,9 +243,9 @@ async fn members_are_added_and_removed_with_the_real_etcdctl() {
     cluster
         .put((leader + 1) % NAMES.len(), "after", "value")
         .await;
-    let list = insist(&fourth.endpoint, &["member", "list"]);
+    let list = retry_etcdctl(&fourth.endpoint, &["member", "list"]);
     assert_eq!(list.lines().count(), 3, "{list}");
-    // With its old data, the removed member stays outside.
+    // The removed member cannot rejoin with its old data.
     let again = cluster.launch(leader);
     let (code, _) = again.wait();
     assert_eq!(code, Some(1));
@@ -256,20 +256,20 @@ async fn a_removed_member_that_restarts_empty_stops_without_harming_the_leader()
     let mut cluster = Cluster::new(3).election_timeout(700).started();
     cluster.put(0, "key", "value").await;
     let leader = cluster.leader();
-    let goes = (leader + 1) % NAMES.len();
-    let status = cluster.status(goes).await;
+    let removed = (leader + 1) % NAMES.len();
+    let status = cluster.status(removed).await;
     let id = format!("{:x}", status.member_id);
     let endpoint = cluster.node(leader).endpoint.clone();
-    insist(&endpoint, &["endpoint", "health"]);
-    cluster.kill(goes);
-    std::fs::remove_dir_all(cluster.path(goes)).unwrap();
-    insist(&endpoint, &["member", "remove", &id]);
-    // At first, the leader still sends the log to this member, and the others may not know yet that it was removed.
-    let at_once = cluster.launch(goes);
+    retry_etcdctl(&endpoint, &["endpoint", "health"]);
+    cluster.kill(removed);
+    std::fs::remove_dir_all(cluster.path(removed)).unwrap();
+    retry_etcdctl(&endpoint, &["member", "remove", &id]);
+    // At first the leader still replicates to this member, and the others may not have applied the removal yet.
+    let restarted = cluster.launch(removed);
     tokio::time::sleep(Duration::from_secs(3)).await;
-    at_once.kill();
-    std::fs::remove_dir_all(cluster.path(goes)).unwrap();
-    let (code, log) = cluster.launch(goes).wait();
+    restarted.kill();
+    std::fs::remove_dir_all(cluster.path(removed)).unwrap();
+    let (code, log) = cluster.launch(removed).wait();
     assert_eq!(code, Some(1));
     let last = log.last().unwrap();
     assert!(last.contains("was removed from the cluster"), "{last}");
@@ -277,19 +277,19 @@ async fn a_removed_member_that_restarts_empty_stops_without_harming_the_leader()
 }
 
 #[tokio::test]
-async fn a_member_that_was_removed_while_it_was_away_stops() {
+async fn member_removed_while_down_exits_on_restart() {
     let mut cluster = Cluster::new(3).election_timeout(700).started();
     cluster.put(0, "key", "value").await;
-    cluster.agree().await;
+    cluster.wait_for_consistency().await;
     let leader = cluster.leader();
-    let goes = (leader + 1) % NAMES.len();
-    let id = format!("{:x}", cluster.status(goes).await.member_id);
-    cluster.kill(goes);
-    insist(&cluster.node(leader).endpoint, &["member", "remove", &id]);
+    let removed = (leader + 1) % NAMES.len();
+    let id = format!("{:x}", cluster.status(removed).await.member_id);
+    cluster.kill(removed);
+    retry_etcdctl(&cluster.node(leader).endpoint, &["member", "remove", &id]);
     cluster
         .node(leader)
         .wait_for_log("sending no more of the log to a removed member");
-    let (code, log) = cluster.launch(goes).wait();
+    let (code, log) = cluster.launch(removed).wait();
     let last = log.last().unwrap();
     assert!(
         code == Some(1) && last.contains("was removed from the cluster"),
@@ -297,33 +297,33 @@ async fn a_member_that_was_removed_while_it_was_away_stops() {
     );
 }
 
-/// Removes members until one is left. Of the last two, both are needed for the change that removes one.
-async fn shrink(goes_the_leader: bool) {
+/// Removes members until one is left. The last removal needs both remaining members for quorum.
+async fn shrink(removes_leader: bool) {
     let mut cluster = Cluster::new(3).election_timeout(700).started();
     cluster.put(0, "key", "value").await;
-    for left in [2, 1] {
+    for size in [2, 1] {
         let leader = cluster.leader();
         let follower =
-            (0..NAMES.len()).find(|&place| place != leader && cluster.nodes[place].is_some());
+            (0..NAMES.len()).find(|&index| index != leader && cluster.nodes[index].is_some());
         let follower = follower.unwrap();
-        let (goes, stays) = match goes_the_leader {
+        let (removed, remaining) = match removes_leader {
             true => (leader, follower),
             false => (follower, leader),
         };
-        let status = cluster.status(goes).await;
+        let status = cluster.status(removed).await;
         let id = format!("{:x}", status.member_id);
-        let endpoint = cluster.node(stays).endpoint.clone();
-        insist(&endpoint, &["member", "remove", &id]);
-        let (code, log) = cluster.nodes[goes].take().unwrap().wait();
+        let endpoint = cluster.node(remaining).endpoint.clone();
+        retry_etcdctl(&endpoint, &["member", "remove", &id]);
+        let (code, log) = cluster.nodes[removed].take().unwrap().wait();
         let log = log.join("\n");
         assert_eq!(code, Some(1), "{log}");
         assert!(
             log.contains("this member was removed from the cluster"),
             "{log}"
         );
-        cluster.put(stays, "left", &left.to_string()).await;
-        let list = insist(&endpoint, &["member", "list"]);
-        assert_eq!(list.lines().count(), left, "{list}");
+        cluster.put(remaining, "left", &size.to_string()).await;
+        let list = retry_etcdctl(&endpoint, &["member", "list"]);
+        assert_eq!(list.lines().count(), size, "{list}");
     }
     let last = cluster.leader();
     let found = cluster.client(last).await.get("key").await.unwrap();
@@ -341,30 +341,30 @@ async fn leaders_are_removed_until_one_member_is_left() {
 }
 
 #[tokio::test]
-async fn a_removed_member_can_be_switched_off_as_soon_as_its_removal_is_acknowledged() {
+async fn removed_member_can_be_killed_as_soon_as_its_removal_is_acknowledged() {
     let mut cluster = Cluster::new(3).election_timeout(700).started();
     let survivor = cluster.leader();
     let mut members = ClusterClient::new(cluster.client(survivor).await.channel());
-    for place in (0..NAMES.len()).filter(|&place| place != survivor) {
-        let id = cluster.status(place).await.member_id;
+    for index in (0..NAMES.len()).filter(|&index| index != survivor) {
+        let id = cluster.status(index).await.member_id;
         eventually_async("the removal", async || {
             let removed = members.member_remove(MemberRemoveRequest { id }).await;
             removed
                 .inspect_err(|status| assert!(status.message().contains("unhealthy"), "{status}"))
         })
         .await;
-        cluster.kill(place);
+        cluster.kill(index);
     }
     cluster.put(survivor, "key", "value").await;
 }
 
-/// While the cluster grows and shrinks under a writer, no write may be lost, be duplicated, or differ between members.
+/// While the cluster grows and shrinks under load, no write may be lost, duplicated, or differ between members.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn no_write_is_lost_while_a_single_member_cluster_grows_and_shrinks() {
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let peers = [(); 2].map(|()| format!("http://127.0.0.1:{}", holdfast_testkit::free_port()));
-    let launch = |name: &str, place: usize, members: &str, state: &str| {
-        let (url, state) = (&peers[place], format!("--initial-cluster-state={state}"));
+    let launch = |name: &str, index: usize, members: &str, state: &str| {
+        let (url, state) = (&peers[index], format!("--initial-cluster-state={state}"));
         let flags = [
             "--name",
             name,
@@ -377,18 +377,18 @@ async fn no_write_is_lost_while_a_single_member_cluster_grows_and_shrinks() {
             members,
             &state,
         ];
-        let mut node = Node::launch(&[], &folder.path().join(name), &flags);
+        let mut node = Node::launch(&[], &dir.path().join(name), &flags);
         node.wait_for_log("ready to serve client requests");
         node
     };
-    let alone = format!("first={}", peers[0]);
-    let first = launch("first", 0, &alone, "new");
+    let initial_cluster = format!("first={}", peers[0]);
+    let first = launch("first", 0, &initial_cluster, "new");
     let client = holdfast_client::raw::connect(first.endpoint.clone())
         .await
         .unwrap();
-    let (stop, is_over) = tokio::sync::watch::channel(false);
-    let (tell, mut written) = tokio::sync::watch::channel(());
-    let mut writes_go_on = async || {
+    let (stop, is_stopped) = tokio::sync::watch::channel(false);
+    let (acknowledge, mut written) = tokio::sync::watch::channel(());
+    let mut wait_for_writes = async || {
         for _ in 0..10 {
             let next = tokio::time::timeout(TIMEOUT, written.changed()).await;
             next.expect("no write is acknowledged").unwrap();
@@ -397,33 +397,33 @@ async fn no_write_is_lost_while_a_single_member_cluster_grows_and_shrinks() {
     let writer = {
         let client = client.clone();
         tokio::spawn(async move {
-            // One write at a time. A write that fails may have happened all the same.
-            let (mut acknowledged, mut tried) = (0, 0);
-            while !*is_over.borrow() {
-                tried += 1;
-                match client.put("count", tried.to_string()).await {
+            // One write at a time. A failed write may still have been applied.
+            let (mut acknowledged, mut attempted) = (0, 0);
+            while !*is_stopped.borrow() {
+                attempted += 1;
+                match client.put("count", attempted.to_string()).await {
                     Ok(_) => {
-                        acknowledged = tried;
-                        tell.send_replace(());
+                        acknowledged = attempted;
+                        acknowledge.send_replace(());
                     }
                     Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
                 }
             }
-            (acknowledged, tried)
+            (acknowledged, attempted)
         })
     };
     for round in 0..2 {
         let name = format!("second-{round}");
         let url = format!("--peer-urls={}", peers[1]);
-        let added = insist(
+        let added = retry_etcdctl(
             &first.endpoint,
             &["member", "add", &name, "--learner", &url],
         );
         let id = added.split_whitespace().nth(1).unwrap().to_owned();
-        let members = format!("{alone},{name}={}", peers[1]);
+        let members = format!("{initial_cluster},{name}={}", peers[1]);
         let mut second = launch(&name, 1, &members, "existing");
-        insist(&first.endpoint, &["member", "promote", &id]);
-        writes_go_on().await;
+        retry_etcdctl(&first.endpoint, &["member", "promote", &id]);
+        wait_for_writes().await;
         let hash = async |endpoint: &str, revision: i64| {
             let client = holdfast_client::raw::connect(endpoint.to_owned())
                 .await
@@ -431,31 +431,31 @@ async fn no_write_is_lost_while_a_single_member_cluster_grows_and_shrinks() {
             let request = HashKvRequest { revision };
             client.maintenance().hash_kv(request).await
         };
-        let newest = hash(&first.endpoint, 0).await.unwrap().into_inner();
+        let latest = hash(&first.endpoint, 0).await.unwrap().into_inner();
         let found = eventually_async("the new member's hash", async || {
-            hash(&second.endpoint, newest.hash_revision).await
+            hash(&second.endpoint, latest.hash_revision).await
         })
         .await
         .into_inner();
-        assert_eq!(found.hash, newest.hash, "at {}", newest.hash_revision);
-        insist(&first.endpoint, &["member", "remove", &id]);
+        assert_eq!(found.hash, latest.hash, "at {}", latest.hash_revision);
+        retry_etcdctl(&first.endpoint, &["member", "remove", &id]);
         second.wait_for_log("this member was removed from the cluster");
-        writes_go_on().await;
+        wait_for_writes().await;
     }
-    // The first member is alone again, and is killed in the middle of a write.
+    // The first member is the only one again. Kill it in the middle of a write.
     first.signal(Signal::KILL);
     stop.send(true).unwrap();
-    let (acknowledged, tried) = writer.await.unwrap();
+    let (acknowledged, attempted) = writer.await.unwrap();
     first.wait();
-    let first = launch("first", 0, &alone, "new");
+    let first = launch("first", 0, &initial_cluster, "new");
     let client = holdfast_client::raw::connect(first.endpoint.clone())
         .await
         .unwrap();
     let found = client.get("count").await.unwrap().unwrap();
     let found: u64 = String::from_utf8_lossy(&found.value).parse().unwrap();
     assert!(
-        (acknowledged..=tried).contains(&found),
-        "{acknowledged} was acknowledged, {tried} tried, and {found} is there"
+        (acknowledged..=attempted).contains(&found),
+        "{acknowledged} was acknowledged, {attempted} attempted, and {found} is stored"
     );
 }
 
@@ -463,16 +463,16 @@ async fn no_write_is_lost_while_a_single_member_cluster_grows_and_shrinks() {
 async fn a_member_far_behind_installs_a_snapshot_while_writes_continue() {
     let mut cluster = Cluster::new(3).started();
     cluster.put(0, "old", "value").await;
-    cluster.agree().await;
+    cluster.wait_for_consistency().await;
     let leader = cluster.leader();
-    // The leader is upgraded before the others. They can take over its state all the same.
+    // Upgrade the leader first. The other members can still install its snapshot.
     assert!(cluster.nodes[leader].take().unwrap().terminate().success());
-    cluster.nodes[leader] = Some(cluster.launch_under(NEXT, leader, &[]));
+    cluster.nodes[leader] = Some(cluster.launch_under(NEXT_VERSION, leader, &[]));
     cluster.await_ready(leader);
     cluster.move_leader(leader).await;
-    let away = (leader + 1) % NAMES.len();
-    cluster.kill(away);
-    // Write more than the log keeps.
+    let lagging = (leader + 1) % NAMES.len();
+    cluster.kill(lagging);
+    // Write more than the log retains.
     let client = cluster.client(leader).await;
     let fill = |from: usize| {
         let client = client.clone();
@@ -480,7 +480,7 @@ async fn a_member_far_behind_installs_a_snapshot_while_writes_continue() {
             for number in from..from + 100 {
                 let value = vec![b'x'; 512 << 10];
                 let key = format!("big-{}", number % 64);
-                // The leader may change on a busy machine.
+                // Leadership may change on a loaded machine.
                 eventually_async("a write", async || {
                     client.put(key.clone(), value.clone()).await
                 })
@@ -491,49 +491,49 @@ async fn a_member_far_behind_installs_a_snapshot_while_writes_continue() {
     for round in 0..6 {
         fill(round * 100).await;
     }
-    cluster.nodes[away] = Some(cluster.launch(away));
+    cluster.nodes[lagging] = Some(cluster.launch(lagging));
     fill(600).await;
     cluster
-        .node(away)
+        .node(lagging)
         .wait_for_log("installed the leader's state");
-    cluster.await_ready(away);
+    cluster.await_ready(lagging);
     fill(700).await;
-    cluster.agree().await;
-    let client = cluster.client(away).await;
+    cluster.wait_for_consistency().await;
+    let client = cluster.client(lagging).await;
     assert!(client.get("old").await.unwrap().is_some());
-    // The member starts again with the state that it took over.
-    cluster.kill(away);
-    cluster.restart(away);
-    cluster.agree().await;
+    // The member restarts from the installed snapshot.
+    cluster.kill(lagging);
+    cluster.restart(lagging);
+    cluster.wait_for_consistency().await;
 }
 
 #[test]
-fn a_peer_of_another_cluster_is_refused_and_logged_once() {
+fn a_peer_of_another_cluster_is_rejected_and_logged_once() {
     let mut cluster = Cluster::new(3).started();
-    let folder = TempDir::new().unwrap();
-    let own = format!("http://127.0.0.1:{}", holdfast_testkit::free_port());
-    let stranger = Node::launch(
+    let dir = TempDir::new().unwrap();
+    let peer_url = format!("http://127.0.0.1:{}", holdfast_testkit::free_port());
+    let foreign = Node::launch(
         &[],
-        folder.path(),
+        dir.path(),
         &[
             "--name=x",
             "--listen-peer-urls",
-            &own,
+            &peer_url,
             "--initial-advertise-peer-urls",
-            &own,
+            &peer_url,
             "--initial-cluster",
-            &format!("x={own},a={}", cluster.peers[0]),
+            &format!("x={peer_url},a={}", cluster.peers[0]),
         ],
     );
     cluster.node(0).wait_for_log("refused a peer");
     std::thread::sleep(Duration::from_secs(2));
     assert_eq!(cluster.node(0).logged("refused a peer").len(), 1);
-    drop(stranger);
+    drop(foreign);
 }
 
-/// An unknown peer may only send raft messages, for it may lead a cluster that this member has yet to catch up with.
+/// An unknown peer may send only Raft messages: it could be a leader whose addition this member has not applied yet.
 #[tokio::test]
-async fn an_unknown_peer_is_refused_and_logged_once() {
+async fn an_unknown_peer_is_rejected_and_logged_once() {
     let mut cluster = Cluster::new(3).started();
     let header = cluster.status(0).await;
     let request = |cluster_id: u64| {
@@ -556,14 +556,14 @@ async fn an_unknown_peer_is_refused_and_logged_once() {
         .channel();
     let mut peer = PeerClient::new(channel);
     for _ in 0..3 {
-        let refusal = peer
+        let error = peer
             .read_index(request(header.cluster_id))
             .await
             .unwrap_err();
-        assert_eq!(refusal.code(), tonic::Code::FailedPrecondition);
+        assert_eq!(error.code(), tonic::Code::FailedPrecondition);
         assert!(
-            refusal.message().contains("dead is not known here"),
-            "{refusal}"
+            error.message().contains("dead is not known here"),
+            "{error}"
         );
     }
     let node = cluster.node(0);
@@ -572,7 +572,7 @@ async fn an_unknown_peer_is_refused_and_logged_once() {
     assert_eq!(node.logged("not known as a member here").len(), 1);
 }
 
-/// A lease, and the key [`Self::KEY`] that ends with it.
+/// A lease with the key [`Self::KEY`] attached.
 struct Leased {
     id: i64,
     ttl: Duration,
@@ -581,8 +581,8 @@ struct Leased {
 impl Leased {
     const KEY: &str = "leased";
 
-    async fn grant(cluster: &mut Cluster, place: usize, ttl: i64) -> Self {
-        let client = cluster.client(place).await;
+    async fn grant(cluster: &mut Cluster, index: usize, ttl: i64) -> Self {
+        let client = cluster.client(index).await;
         let mut leases = LeaseClient::new(client.channel());
         let request = LeaseGrantRequest { ttl, id: 0 };
         let id = leases.lease_grant(request).await.unwrap().into_inner().id;
@@ -596,9 +596,9 @@ impl Leased {
         Self { id, ttl }
     }
 
-    /// Renews the lease through a member, also while the leader changes. Returns until when the lease lives at least.
-    async fn keep(&self, cluster: &mut Cluster, place: usize) -> Instant {
-        let mut leases = LeaseClient::new(cluster.client(place).await.channel());
+    /// Renews the lease through a member, retrying across elections. Returns the earliest time at which it may expire.
+    async fn keep_alive(&self, cluster: &mut Cluster, index: usize) -> Instant {
+        let mut leases = LeaseClient::new(cluster.client(index).await.channel());
         eventually_async("a keep-alive response", async || {
             let sent = Instant::now();
             let request = futures_util::stream::iter([LeaseKeepAliveRequest { id: self.id }]);
@@ -610,8 +610,8 @@ impl Leased {
         .await
     }
 
-    async fn lives(cluster: &mut Cluster, place: usize) -> bool {
-        let client = cluster.client(place).await;
+    async fn is_alive(cluster: &mut Cluster, index: usize) -> bool {
+        let client = cluster.client(index).await;
         let found = eventually_async("a read", async || client.get(Self::KEY).await).await;
         found.is_some()
     }
@@ -623,38 +623,38 @@ async fn a_lease_can_be_renewed_through_any_member_and_survives_its_leader() {
     let leader = cluster.leader();
     let follower = (leader + 1) % NAMES.len();
     let lease = Leased::grant(&mut cluster, follower, 3).await;
-    let mut until = Instant::now();
+    let mut min_expiry = Instant::now();
     for round in 0..14 {
-        until = lease.keep(&mut cluster, follower).await;
+        min_expiry = lease.keep_alive(&mut cluster, follower).await;
         if round == 6 {
             cluster.kill(leader);
         }
-        assert!(Leased::lives(&mut cluster, follower).await);
+        assert!(Leased::is_alive(&mut cluster, follower).await);
         tokio::time::sleep(Duration::from_millis(300)).await;
     }
     eventually_async("the lease to expire", async || {
-        !Leased::lives(&mut cluster, follower).await
+        !Leased::is_alive(&mut cluster, follower).await
     })
     .await;
-    assert!(Instant::now() >= until, "it ended early");
+    assert!(Instant::now() >= min_expiry, "the lease expired early");
 }
 
 #[tokio::test]
-async fn a_paused_leader_does_not_end_leases_that_a_new_leader_renewed() {
+async fn paused_leader_does_not_expire_leases_renewed_by_a_new_leader() {
     let mut cluster = Cluster::new(3).election_timeout(700).started();
     let leader = cluster.leader();
     let other = (leader + 1) % NAMES.len();
     let lease = Leased::grant(&mut cluster, leader, 3).await;
     cluster.node(leader).signal(Signal::STOP);
-    // By the clock of the paused leader, the lease is long over when that leader continues.
+    // By the paused leader's clock, the lease has long expired when that leader resumes.
     for round in 0..20 {
-        lease.keep(&mut cluster, other).await;
+        lease.keep_alive(&mut cluster, other).await;
         if round == 14 {
             cluster.node(leader).signal(Signal::CONT);
         }
-        assert!(Leased::lives(&mut cluster, other).await);
+        assert!(Leased::is_alive(&mut cluster, other).await);
         tokio::time::sleep(Duration::from_millis(300)).await;
     }
-    cluster.agree().await;
-    assert!(Leased::lives(&mut cluster, leader).await);
+    cluster.wait_for_consistency().await;
+    assert!(Leased::is_alive(&mut cluster, leader).await);
 }

@@ -1,4 +1,4 @@
-//! A cluster whose majority is lost for good continues with one survivor: `holdfast recover`, on real processes.
+//! `holdfast recover` rebuilds a cluster from one survivor after a permanent loss of quorum.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -9,8 +9,8 @@ use holdfast_client::{Client, ListOptions};
 use holdfast_testkit::{Cluster, NAMES, Node, eventually_async};
 use tempfile::TempDir;
 
-/// How long a test watches for something that must not happen.
-const SHORT: Duration = Duration::from_secs(3);
+/// How long to wait to confirm that something does not happen.
+const QUIET_PERIOD: Duration = Duration::from_secs(3);
 
 async fn client(node: &Node) -> Client {
     holdfast_client::raw::connect(node.endpoint.clone())
@@ -18,7 +18,7 @@ async fn client(node: &Node) -> Client {
         .unwrap()
 }
 
-/// Exit code, standard output and standard error; without a terminal.
+/// Runs `holdfast recover` without a terminal. Returns the exit code, stdout and stderr.
 fn recover(data_dir: &Path, flags: &[&str]) -> (Option<i32>, String, String) {
     let output = Command::new(env!("CARGO_BIN_EXE_holdfast-tested"))
         .arg("recover")
@@ -46,10 +46,10 @@ fn etcdctl(endpoint: &str, arguments: &[&str]) -> (bool, String) {
     (output.status.success(), String::from_utf8(text).unwrap())
 }
 
-/// All files below a folder, with their content, except the lock and RocksDB's own log.
-fn content(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+/// Reads all files under a directory, except the lock file and RocksDB's info log.
+fn content(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut files = BTreeMap::new();
-    for entry in std::fs::read_dir(folder).unwrap() {
+    for entry in std::fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_string_lossy().into_owned();
         if path.is_dir() {
@@ -77,37 +77,38 @@ async fn a_surviving_member_becomes_a_new_cluster_with_its_whole_log() {
         "{error}"
     );
 
-    // The other members are lost. A write is now in one log alone, and nobody acknowledges it.
-    let [gone, back] = [1, 2].map(|step| (survivor + step) % NAMES.len());
-    cluster.kill(gone);
-    cluster.kill(back);
-    let unanswered = tokio::time::timeout(SHORT, writer.put("unanswered", "value")).await;
-    assert!(!matches!(unanswered, Ok(Ok(_))));
+    // Lose the other members. The next write reaches only the survivor's log and is never acknowledged.
+    let [lost, returning] = [1, 2].map(|step| (survivor + step) % NAMES.len());
+    cluster.kill(lost);
+    cluster.kill(returning);
+    let unacknowledged =
+        tokio::time::timeout(QUIET_PERIOD, writer.put("unanswered", "value")).await;
+    assert!(!matches!(unacknowledged, Ok(Ok(_))));
     cluster.kill(survivor);
-    let aside = cluster.folder.path().join("aside");
-    std::fs::remove_dir_all(cluster.path(gone)).unwrap();
-    // Move the folder: a member would notice a copy.
-    std::fs::rename(cluster.path(back), &aside).unwrap();
+    let aside = cluster.dir.path().join("aside");
+    std::fs::remove_dir_all(cluster.path(lost)).unwrap();
+    // Move the directory, because a member would detect a copy.
+    std::fs::rename(cluster.path(returning), &aside).unwrap();
 
-    // Alone, the survivor answers no linearizable read.
-    let alone = cluster.launch(survivor);
-    let asked = async {
-        holdfast_client::raw::connect(alone.endpoint.clone())
+    // Without quorum, the survivor serves no linearizable reads.
+    let survivor_node = cluster.launch(survivor);
+    let read = async {
+        holdfast_client::raw::connect(survivor_node.endpoint.clone())
             .await?
             .get("key-0")
             .await
     };
-    let answer = tokio::time::timeout(SHORT, asked).await;
-    assert!(!matches!(answer, Ok(Ok(_))));
-    alone.kill();
+    let response = tokio::time::timeout(QUIET_PERIOD, read).await;
+    assert!(!matches!(response, Ok(Ok(_))));
+    survivor_node.kill();
 
     let before = content(&path);
     let (code, plan, error) = recover(&path, &["--dry-run"]);
     assert_eq!(code, Some(0), "{error}");
     for expected in [
         format!("member {} (", NAMES[survivor]),
-        format!("{} (", NAMES[gone]),
-        format!("{} (", NAMES[back]),
+        format!("{} (", NAMES[lost]),
+        format!("{} (", NAMES[returning]),
         "the first removes".to_owned(),
         "not known to be committed".to_owned(),
         "Never start another old member".to_owned(),
@@ -122,7 +123,10 @@ async fn a_surviving_member_becomes_a_new_cluster_with_its_whole_log() {
         error.contains("standard input is not a terminal"),
         "{error}"
     );
-    assert!(before == content(&path), "a refusal changed something");
+    assert!(
+        before == content(&path),
+        "an unconfirmed recovery changed something"
+    );
 
     let (code, text, error) = recover(&path, &["--yes"]);
     assert_eq!(code, Some(0), "{error}");
@@ -131,43 +135,50 @@ async fn a_surviving_member_becomes_a_new_cluster_with_its_whole_log() {
     assert_eq!(code, Some(0));
     assert!(text.contains("There is nothing to recover"), "{text}");
 
-    let mut alone = cluster.launch(survivor);
-    alone.wait_for_log("ready to serve client requests");
-    let reader = client(&alone).await;
+    let mut survivor_node = cluster.launch(survivor);
+    survivor_node.wait_for_log("ready to serve client requests");
+    let reader = client(&survivor_node).await;
     for number in 0..20 {
         let key = format!("key-{number}");
         assert!(reader.get(key.clone()).await.unwrap().is_some(), "{key}");
     }
     assert!(reader.get("unanswered").await.unwrap().is_some());
     reader.put("after", "value").await.unwrap();
-    let (_, list) = etcdctl(&alone.endpoint, &["member", "list"]);
+    let (_, list) = etcdctl(&survivor_node.endpoint, &["member", "list"]);
     assert_eq!(list.lines().count(), 1, "{list}");
     let old_cluster = plan.split("in cluster ").nth(1).unwrap();
     let old_cluster = u64::from_str_radix(old_cluster.split('.').next().unwrap(), 16).unwrap();
     let header = reader.status().await.unwrap();
     assert_ne!(header.cluster_id, old_cluster);
 
-    // An old member returns with its old folder, and the survivor refuses it.
-    std::fs::rename(&aside, cluster.path(back)).unwrap();
+    // An old member returns with its old data, and the survivor rejects it.
+    std::fs::rename(&aside, cluster.path(returning)).unwrap();
     let term = reader.status().await.unwrap().raft_term;
-    let mut old = cluster.launch(back);
-    let refusal = alone.wait_for_log("refused a peer");
-    assert!(refusal.contains(" is of cluster "), "{refusal}");
-    tokio::time::sleep(SHORT).await;
+    let mut old = cluster.launch(returning);
+    let rejection = survivor_node.wait_for_log("refused a peer");
+    assert!(rejection.contains(" is of cluster "), "{rejection}");
+    tokio::time::sleep(QUIET_PERIOD).await;
     reader.put("beside", "value").await.unwrap();
     assert_eq!(reader.status().await.unwrap().raft_term, term);
     assert!(old.logged("ready to serve client requests").is_empty());
     drop(old);
 
-    // A new member with an empty folder takes its place, name and address.
-    std::fs::remove_dir_all(cluster.path(back)).unwrap();
-    let peer = &cluster.peers[back];
+    // A new member with an empty data directory takes over its name and address.
+    std::fs::remove_dir_all(cluster.path(returning)).unwrap();
+    let peer = &cluster.peers[returning];
     let url = format!("--peer-urls={peer}");
-    crate::members::insist(&alone.endpoint, &["member", "add", NAMES[back], &url]);
+    crate::members::retry_etcdctl(
+        &survivor_node.endpoint,
+        &["member", "add", NAMES[returning], &url],
+    );
     let members =
-        [survivor, back].map(|index| format!("{}={}", NAMES[index], cluster.peers[index]));
+        [survivor, returning].map(|index| format!("{}={}", NAMES[index], cluster.peers[index]));
     let members = format!("--initial-cluster={}", members.join(","));
-    let mut new = cluster.launch_under(&[], back, &["--initial-cluster-state=existing", &members]);
+    let mut new = cluster.launch_under(
+        &[],
+        returning,
+        &["--initial-cluster-state=existing", &members],
+    );
     new.wait_for_log("ready to serve client requests");
     let joined = client(&new).await;
     for key in ["key-19", "unanswered", "after", "beside"] {
@@ -184,11 +195,11 @@ async fn a_surviving_member_becomes_a_new_cluster_with_its_whole_log() {
         joined.put("from-new", "value").await
     })
     .await;
-    // The cluster can be stopped and started as usual.
+    // The cluster restarts normally.
     assert!(new.terminate().success());
-    alone.kill();
+    survivor_node.kill();
     let new = cluster.launch(survivor);
-    let mut other = cluster.launch(back);
+    let mut other = cluster.launch(returning);
     other.wait_for_log("ready to serve client requests");
     let found = client(&other).await.get("from-new").await.unwrap();
     assert!(found.is_some());
@@ -196,9 +207,9 @@ async fn a_surviving_member_becomes_a_new_cluster_with_its_whole_log() {
 }
 
 #[test]
-fn a_recovery_refuses_a_missing_folder_and_does_not_change_a_single_member() {
-    let folder = TempDir::new().unwrap();
-    let path = folder.path().join("missing");
+fn recover_rejects_a_missing_data_dir_and_leaves_a_single_member_unchanged() {
+    let dir = TempDir::new().unwrap();
+    let path = dir.path().join("missing");
     let (code, _, error) = recover(&path, &["--yes"]);
     assert_eq!(code, Some(1));
     assert!(
@@ -206,12 +217,12 @@ fn a_recovery_refuses_a_missing_folder_and_does_not_change_a_single_member() {
         "{error}"
     );
     assert!(!path.exists());
-    let path = folder.path().join("alone");
+    let path = dir.path().join("alone");
     let node = Node::start(&path);
     node.kill();
     let (code, text, _) = recover(&path, &[]);
     assert_eq!(code, Some(0));
     assert!(text.contains("There is nothing to recover"), "{text}");
-    // The node starts as before.
+    // The node still starts.
     drop(Node::start(&path));
 }

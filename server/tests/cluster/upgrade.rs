@@ -1,7 +1,7 @@
-//! A cluster is upgraded one member at a time under load: nothing is lost, and no member stops.
+//! Rolling upgrades under load: no write is lost and no member crashes.
 //!
-//! With `HOLDFAST_NEXT_VERSION`, the binary behaves as the next version (`store/src/level.rs`). As soon as the cluster's
-//! level allows it, that version writes a command that this one does not know.
+//! With `HOLDFAST_NEXT_VERSION`, the binary simulates the next version. Once the cluster's feature level allows it,
+//! that version writes a command that the current one does not know.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -16,14 +16,14 @@ use tempfile::TempDir;
 use tokio::task::JoinHandle;
 
 use crate::clients::Clients as _;
-use crate::members::insist;
+use crate::members::retry_etcdctl;
 
-/// Starts the binary as the next version.
-pub(crate) const NEXT: &[&str] = &["env", "HOLDFAST_NEXT_VERSION=1"];
-/// As this one.
-const THIS: &[&str] = &[];
+/// The command prefix that runs the binary as the next version.
+pub(crate) const NEXT_VERSION: &[&str] = &["env", "HOLDFAST_NEXT_VERSION=1"];
+/// The command prefix for the current version.
+const CURRENT_VERSION: &[&str] = &[];
 
-/// Clients that write through all members until the end.
+/// Background writers, one per member.
 struct Load {
     shared: Arc<Shared>,
     writers: Vec<JoinHandle<Vec<String>>>,
@@ -33,20 +33,20 @@ struct Load {
 struct Shared {
     endpoints: Vec<String>,
     acknowledged: AtomicUsize,
-    is_over: AtomicBool,
+    is_stopped: AtomicBool,
 }
 
-/// Writes one key after the other through a member. Returns those that were acknowledged.
-async fn write(place: usize, shared: Arc<Shared>) -> Vec<String> {
-    let (mut acknowledged, mut tried) = (Vec::new(), 0);
-    let is_over = || shared.is_over.load(Ordering::Relaxed);
-    while !is_over() {
-        let endpoint = shared.endpoints[place].clone();
+/// Writes keys sequentially through one member. Returns the acknowledged keys.
+async fn write(index: usize, shared: Arc<Shared>) -> Vec<String> {
+    let (mut acknowledged, mut attempted) = (Vec::new(), 0);
+    let is_stopped = || shared.is_stopped.load(Ordering::Relaxed);
+    while !is_stopped() {
+        let endpoint = shared.endpoints[index].clone();
         if let Ok(client) = holdfast_client::raw::connect(endpoint).await {
-            while !is_over() {
-                tried += 1;
-                let key = format!("{place}/{tried}");
-                // A write that fails may have happened all the same. The next one has another key.
+            while !is_stopped() {
+                attempted += 1;
+                let key = format!("{index}/{attempted}");
+                // A failed write may still have been applied, so the next one uses a new key.
                 if client.put(key.clone(), "value").await.is_err() {
                     break;
                 }
@@ -66,30 +66,30 @@ impl Load {
             endpoints: cluster.clients.clone(),
             ..Shared::default()
         });
-        let writers = (0..NAMES.len()).map(|place| tokio::spawn(write(place, shared.clone())));
+        let writers = (0..NAMES.len()).map(|index| tokio::spawn(write(index, shared.clone())));
         Self {
             writers: writers.collect(),
             shared,
         }
     }
 
-    /// Every acknowledged write is on every member.
-    async fn ends_well(self, cluster: &mut Cluster) {
+    /// Stops the writers and asserts that every member has every acknowledged write.
+    async fn assert_no_data_loss(self, cluster: &mut Cluster) {
         let acknowledged = || self.shared.acknowledged.load(Ordering::Relaxed);
         eventually_async("100 acknowledged writes", async || acknowledged() >= 100).await;
-        self.shared.is_over.store(true, Ordering::Relaxed);
+        self.shared.is_stopped.store(true, Ordering::Relaxed);
         let mut acknowledged = Vec::new();
         for writer in self.writers {
             acknowledged.extend(writer.await.unwrap());
         }
-        cluster.agree().await;
-        let own = ListOptions {
+        cluster.wait_for_consistency().await;
+        let serializable = ListOptions {
             serializable: true,
             ..ListOptions::default()
         };
-        for (place, name) in NAMES.iter().enumerate() {
-            let client = cluster.client(place).await;
-            let found = client.list_with(Keys::all(), own).await.unwrap();
+        for (index, name) in NAMES.iter().enumerate() {
+            let client = cluster.client(index).await;
+            let found = client.list_with(Keys::all(), serializable).await.unwrap();
             let found: BTreeSet<_> = found.kvs.into_iter().map(|kv| kv.key).collect();
             let is_lost = |key: &&String| !found.contains(key.as_bytes());
             let lost: Vec<_> = acknowledged.iter().filter(is_lost).collect();
@@ -98,33 +98,36 @@ impl Load {
     }
 }
 
-/// Ends a member in order, or kills it, and starts it again as a version.
-fn replace(cluster: &mut Cluster, place: usize, version: &[&str], is_killed: bool) {
-    let node = cluster.nodes[place].take().unwrap();
+/// Stops a member, gracefully or with SIGKILL, and restarts it as the given version.
+fn replace(cluster: &mut Cluster, index: usize, version: &[&str], is_killed: bool) {
+    let node = cluster.nodes[index].take().unwrap();
     if is_killed {
         node.kill();
     } else {
-        assert!(node.terminate().success(), "it had stopped by itself");
+        assert!(node.terminate().success(), "the member had already exited");
     }
-    cluster.nodes[place] = Some(cluster.launch_under(version, place, &[]));
-    cluster.await_ready(place);
+    cluster.nodes[index] = Some(cluster.launch_under(version, index, &[]));
+    cluster.await_ready(index);
 }
 
-/// The cluster's level, as a member tells it to everybody who asks for its status.
-async fn level(cluster: &Cluster, place: usize) -> u32 {
-    let status = cluster.status(place).await;
+/// Returns the cluster's feature level as reported in a member's status.
+async fn feature_level(cluster: &Cluster, index: usize) -> u32 {
+    let status = cluster.status(index).await;
     let (_, level) = status.storage_version.rsplit_once("level-").unwrap();
     level.parse().unwrap()
 }
 
-async fn await_level(cluster: &mut Cluster, expected: u32) {
-    for (place, name) in NAMES.iter().enumerate() {
-        let what = format!("{name} to be at level {expected}");
-        eventually_async(&what, async || level(cluster, place).await == expected).await;
+async fn await_feature_level(cluster: &mut Cluster, expected: u32) {
+    for (index, name) in NAMES.iter().enumerate() {
+        let description = format!("{name} to be at level {expected}");
+        eventually_async(&description, async || {
+            feature_level(cluster, index).await == expected
+        })
+        .await;
     }
 }
 
-/// With threads of their own, clients go on while the test waits for a member.
+/// Multi-threaded, so that the writers keep running while the test blocks on a member.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_is_upgraded_in_every_order_under_load() {
     for order in [
@@ -137,15 +140,15 @@ async fn a_cluster_is_upgraded_in_every_order_under_load() {
     ] {
         let mut cluster = Cluster::new(3).election_timeout(1000).started();
         let load = Load::start(&cluster);
-        for (nth, place) in order.into_iter().enumerate() {
-            await_level(&mut cluster, FEATURE_LEVEL).await;
-            replace(&mut cluster, place, NEXT, nth == 1);
+        for (nth, index) in order.into_iter().enumerate() {
+            await_feature_level(&mut cluster, FEATURE_LEVEL).await;
+            replace(&mut cluster, index, NEXT_VERSION, nth == 1);
         }
-        await_level(&mut cluster, FEATURE_LEVEL + 1).await;
-        for place in order {
-            cluster.put(place, "new", "value").await;
+        await_feature_level(&mut cluster, FEATURE_LEVEL + 1).await;
+        for index in order {
+            cluster.put(index, "new", "value").await;
         }
-        load.ends_well(&mut cluster).await;
+        load.assert_no_data_loss(&mut cluster).await;
     }
 }
 
@@ -160,61 +163,64 @@ async fn the_last_release_is_upgraded_under_load() {
     let load = Load::start(&cluster);
     cluster.program = holdfast_testkit::holdfast();
     for index in 0..NAMES.len() {
-        replace(&mut cluster, index, THIS, index == 1);
+        replace(&mut cluster, index, CURRENT_VERSION, index == 1);
         cluster.put(index, "during", "value").await;
     }
-    await_level(&mut cluster, FEATURE_LEVEL).await;
-    load.ends_well(&mut cluster).await;
+    await_feature_level(&mut cluster, FEATURE_LEVEL).await;
+    load.assert_no_data_loss(&mut cluster).await;
     let client = cluster.client(0).await;
     assert!(client.get("before").await.unwrap().is_some());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_go_back_to_the_old_version_until_all_are_upgraded() {
+async fn members_can_be_downgraded_until_all_are_upgraded() {
     let mut cluster = Cluster::new(3).election_timeout(1000).started();
     let load = Load::start(&cluster);
     for pair in [[0, 1], [1, 2], [2, 0]] {
-        for version in [NEXT, THIS] {
-            for place in pair {
-                replace(&mut cluster, place, version, false);
+        for version in [NEXT_VERSION, CURRENT_VERSION] {
+            for index in pair {
+                replace(&mut cluster, index, version, false);
             }
-            // Also an upgraded leader writes only what the old member knows.
+            // Even an upgraded leader writes only commands that the old member knows.
             cluster.move_leader(pair[1]).await;
             cluster.put(pair[1], "old", "value").await;
-            await_level(&mut cluster, FEATURE_LEVEL).await;
+            await_feature_level(&mut cluster, FEATURE_LEVEL).await;
         }
     }
-    for place in 0..NAMES.len() {
-        replace(&mut cluster, place, NEXT, false);
+    for index in 0..NAMES.len() {
+        replace(&mut cluster, index, NEXT_VERSION, false);
     }
-    await_level(&mut cluster, FEATURE_LEVEL + 1).await;
+    await_feature_level(&mut cluster, FEATURE_LEVEL + 1).await;
     cluster.put(1, "new", "value").await;
-    load.ends_well(&mut cluster).await;
+    load.assert_no_data_loss(&mut cluster).await;
 
-    // Now the old version is refused, and says what to do.
+    // Now the old version fails to start, with instructions.
     let upgraded = cluster.nodes[0].take().unwrap();
     assert!(upgraded.terminate().success());
     let (code, log) = cluster.launch(0).wait();
     let last = log.last().unwrap();
     assert_eq!(code, Some(1), "{last}");
     assert!(last.contains("start the newer version again"), "{last}");
-    // The next version has written what this one does not know.
+    // The next version has written a command that the current one does not know.
     let dump = Command::new(env!("CARGO_BIN_EXE_holdfast-tested"))
         .args(["dump", "log", "--data-dir"])
         .arg(cluster.path(0))
         .output()
         .unwrap();
     let dump = String::from_utf8(dump.stdout).unwrap();
-    assert!(dump.contains(r#""next_put":"#), "only known commands");
+    assert!(
+        dump.contains(r#""next_put":"#),
+        "the log has no command of the next version"
+    );
 }
 
 #[test]
-fn a_new_member_joins_only_if_it_knows_the_level_of_the_cluster() {
-    let folder = TempDir::new().unwrap();
+fn new_member_joins_only_if_it_supports_the_feature_level() {
+    let dir = TempDir::new().unwrap();
     let peers = [(); 2].map(|()| format!("http://127.0.0.1:{}", holdfast_testkit::free_port()));
     let members = format!("a={},b={}", peers[0], peers[1]);
-    let launch = |version: &[&str], place: usize, members: &str, state: &str| {
-        let (name, url) = (NAMES[place], &peers[place]);
+    let launch = |version: &[&str], index: usize, members: &str, state: &str| {
+        let (name, url) = (NAMES[index], &peers[index]);
         let flags = [
             "--name",
             name,
@@ -227,14 +233,14 @@ fn a_new_member_joins_only_if_it_knows_the_level_of_the_cluster() {
             "--initial-cluster-state",
             state,
         ];
-        Node::launch(version, &folder.path().join(name), &flags)
+        Node::launch(version, &dir.path().join(name), &flags)
     };
-    let mut first = launch(NEXT, 0, &format!("a={}", peers[0]), "new");
+    let mut first = launch(NEXT_VERSION, 0, &format!("a={}", peers[0]), "new");
     first.wait_for_log("ready to serve client requests");
     let url = format!("--peer-urls={}", peers[1]);
-    insist(&first.endpoint, &["member", "add", "b", &url]);
+    retry_etcdctl(&first.endpoint, &["member", "add", "b", &url]);
 
-    let (code, log) = launch(THIS, 1, &members, "existing").wait();
+    let (code, log) = launch(CURRENT_VERSION, 1, &members, "existing").wait();
     let last = log.last().unwrap();
     assert_eq!(code, Some(1), "{last}");
     assert!(last.contains("cannot join the cluster"), "{last}");
@@ -242,6 +248,6 @@ fn a_new_member_joins_only_if_it_knows_the_level_of_the_cluster() {
         last.contains("start the version that the other members run"),
         "{last}"
     );
-    let mut second = launch(NEXT, 1, &members, "existing");
+    let mut second = launch(NEXT_VERSION, 1, &members, "existing");
     second.wait_for_log("ready to serve client requests");
 }

@@ -1,15 +1,15 @@
-//! Watches on the members of a cluster: without a leader, and when a member takes over a snapshot.
+//! Watches on cluster members that have lost their leader or install a snapshot.
 
 use std::time::Duration;
 
-use holdfast_client::raw::{End, Stream, StreamOptions};
+use holdfast_client::raw::{Stream, StreamError, StreamOptions};
 use holdfast_client::{Client, Keys, Options};
 use holdfast_testkit::{Cluster, Signal, TIMEOUT, eventually_async};
 use tonic::Code;
 
 use crate::clients::Clients as _;
 
-/// A client for each member. Its connection survives a long pause of the member.
+/// Returns a client for each member, whose connection survives a long pause of that member.
 async fn clients(cluster: &Cluster) -> Vec<Client> {
     let mut clients = Vec::new();
     for url in &cluster.clients {
@@ -17,12 +17,18 @@ async fn clients(cluster: &Cluster) -> Vec<Client> {
             keep_alive: Duration::from_secs(600),
             ..Options::default()
         };
-        clients.push(options.connect(url.clone()).await.unwrap().once());
+        clients.push(
+            options
+                .connect(url.clone())
+                .await
+                .unwrap()
+                .without_retries(),
+        );
     }
     clients
 }
 
-async fn watch(client: &Client, options: impl Into<StreamOptions>) -> Result<Stream, End> {
+async fn watch(client: &Client, options: impl Into<StreamOptions>) -> Result<Stream, StreamError> {
     client.stream(Keys::prefix("small"), options).await
 }
 
@@ -33,7 +39,7 @@ fn with_leader() -> StreamOptions {
     }
 }
 
-/// The values of the next `count` events.
+/// Returns the values of the next `count` events.
 async fn values(watch: &mut Stream, count: usize) -> Vec<String> {
     let mut values = Vec::new();
     while values.len() < count {
@@ -47,9 +53,9 @@ async fn values(watch: &mut Stream, count: usize) -> Vec<String> {
 }
 
 #[track_caller]
-fn assert_no_leader(end: &End) {
+fn assert_no_leader(end: &StreamError) {
     match end {
-        End::Broken(status) => assert_eq!(
+        StreamError::Rpc(status) => assert_eq!(
             (status.code(), status.message()),
             (Code::Unavailable, "etcdserver: no leader")
         ),
@@ -57,33 +63,35 @@ fn assert_no_leader(end: &End) {
     }
 }
 
-/// Leaves one member alone, either the leader or a follower.
-async fn alone(is_leader: bool) {
+/// Isolates either the leader or a follower.
+async fn isolate(is_leader: bool) {
     let mut cluster = Cluster::new(3).election_timeout(500).started();
     let clients = clients(&cluster).await;
     cluster.put(0, "small", "before").await;
     let leader = cluster.leader();
-    let place = if is_leader { leader } else { (leader + 1) % 3 };
-    // A watch begins at what its member has applied. After a read, that includes the put.
-    clients[place].get("small").await.unwrap();
-    let mut asked = watch(&clients[place], with_leader()).await.unwrap();
-    let mut open = watch(&clients[place], 2).await.unwrap();
-    cluster.put(place, "small", "with a leader").await;
-    assert_eq!(values(&mut asked, 1).await, ["with a leader"]);
+    let index = if is_leader { leader } else { (leader + 1) % 3 };
+    // A watch starts at its member's applied revision. A linearizable read ensures that this includes the put.
+    clients[index].get("small").await.unwrap();
+    let mut requires_leader = watch(&clients[index], with_leader()).await.unwrap();
+    let mut open = watch(&clients[index], 2).await.unwrap();
+    cluster.put(index, "small", "with a leader").await;
+    assert_eq!(values(&mut requires_leader, 1).await, ["with a leader"]);
     assert_eq!(values(&mut open, 2).await, ["before", "with a leader"]);
 
-    let others = [(place + 1) % 3, (place + 2) % 3];
+    let others = [(index + 1) % 3, (index + 2) % 3];
     for other in others {
         cluster.node(other).signal(Signal::STOP);
     }
-    let end = tokio::time::timeout(TIMEOUT, asked.next()).await.unwrap();
+    let end = tokio::time::timeout(TIMEOUT, requires_leader.next())
+        .await
+        .unwrap();
     assert_no_leader(&end.unwrap_err());
-    // A new watch that requires a leader is refused. Any other gets what this member has.
-    assert_no_leader(&watch(&clients[place], with_leader()).await.unwrap_err());
-    let mut local = watch(&clients[place], 2).await.unwrap();
+    // A new watch that requires a leader is rejected. Other watches are served from local state.
+    assert_no_leader(&watch(&clients[index], with_leader()).await.unwrap_err());
+    let mut local = watch(&clients[index], 2).await.unwrap();
     assert_eq!(values(&mut local, 2).await, ["before", "with a leader"]);
     let quiet = tokio::time::timeout(Duration::from_secs(1), open.next()).await;
-    assert!(quiet.is_err(), "it stays open: {quiet:?}");
+    assert!(quiet.is_err(), "the watch should stay open: {quiet:?}");
 
     for other in others {
         cluster.node(other).signal(Signal::CONT);
@@ -91,25 +99,25 @@ async fn alone(is_leader: bool) {
     cluster.put(others[0], "small", "after").await;
     assert_eq!(values(&mut open, 1).await, ["after"]);
     assert_eq!(values(&mut local, 1).await, ["after"]);
-    // The member may hear of its leader a moment later than of the write.
+    // The member may learn of the new leader slightly later than of the write.
     let mut again = eventually_async("a leader", async || {
-        watch(&clients[place], with_leader())
+        watch(&clients[index], with_leader())
             .await
             .inspect_err(assert_no_leader)
     })
     .await;
-    cluster.put(place, "small", "again").await;
+    cluster.put(index, "small", "again").await;
     assert_eq!(values(&mut again, 1).await, ["again"]);
 }
 
 #[tokio::test]
 async fn an_isolated_leader_ends_the_streams_that_require_a_leader() {
-    alone(true).await;
+    isolate(true).await;
 }
 
 #[tokio::test]
 async fn an_isolated_follower_ends_the_streams_that_require_a_leader() {
-    alone(false).await;
+    isolate(false).await;
 }
 
 #[tokio::test]
@@ -118,18 +126,18 @@ async fn a_watch_sees_every_change_once_when_its_member_installs_a_snapshot() {
     let clients = clients(&cluster).await;
     cluster.put(0, "small", "0").await;
     let leader = cluster.leader();
-    let away = (leader + 1) % 3;
-    let mut past = watch(&clients[away], 2).await.unwrap();
+    let lagging = (leader + 1) % 3;
+    let mut past = watch(&clients[lagging], 2).await.unwrap();
     assert_eq!(values(&mut past, 1).await, ["0"]);
-    // Only here is it certain that this member has the first write, and that "now" is after it.
-    let mut now = watch(&clients[away], 0).await.unwrap();
-    let mut future = watch(&clients[away], 700).await.unwrap();
+    // Only now is it certain that this member has applied the first write, so a watch from "now" starts after it.
+    let mut now = watch(&clients[lagging], 0).await.unwrap();
+    let mut future = watch(&clients[lagging], 700).await.unwrap();
     cluster.put(leader, "small", "1").await;
     assert_eq!(values(&mut now, 1).await, ["1"]);
     assert_eq!(values(&mut past, 1).await, ["1"]);
 
-    // Pause the member while more is written than the log keeps.
-    cluster.node(away).signal(Signal::STOP);
+    // Pause the member and write more than the log retains.
+    cluster.node(lagging).signal(Signal::STOP);
     for round in 2..700 {
         let value = "x".repeat(512 << 10);
         cluster
@@ -139,15 +147,15 @@ async fn a_watch_sees_every_change_once_when_its_member_installs_a_snapshot() {
             cluster.put(leader, "small", &round.to_string()).await;
         }
     }
-    // The leader keeps what it is sending to the paused member until it gives up.
+    // The leader retains the entries that it is sending to the paused member until the send times out.
     let first = cluster.path(leader).join("member/wal/0000000001.wal");
     eventually_async("the log to be purged", async || !first.exists()).await;
-    cluster.node(away).signal(Signal::CONT);
+    cluster.node(lagging).signal(Signal::CONT);
     for round in 700..720 {
         cluster.put(leader, "small", &round.to_string()).await;
     }
     cluster
-        .node(away)
+        .node(lagging)
         .wait_for_log("installed the leader's state");
     cluster.put(leader, "small", "last").await;
 
@@ -156,14 +164,19 @@ async fn a_watch_sees_every_change_once_when_its_member_installs_a_snapshot() {
     let all: Vec<_> = missed.chain(late).chain(["last".to_owned()]).collect();
     assert_eq!(values(&mut now, all.len()).await, all);
     assert_eq!(values(&mut past, all.len()).await, all);
-    // 2 revisions at the start, one for each big value and each tenth round: 640 is the first from 700 on.
+    // There are 2 initial revisions, plus one per big value and one per tenth round, so round 640 is the first at
+    // revision 700 or later.
     let from_700 = all.iter().position(|value| value == "640").unwrap();
     assert_eq!(
         values(&mut future, all.len() - from_700).await,
         all[from_700..]
     );
-    cluster.put(away, "small", "live").await;
+    cluster.put(lagging, "small", "live").await;
     for watch in [&mut now, &mut past, &mut future] {
-        assert_eq!(values(watch, 1).await, ["live"], "and nothing twice");
+        assert_eq!(
+            values(watch, 1).await,
+            ["live"],
+            "no event should be duplicated"
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! `holdfast dev` and `holdfast status` as a person sees them: one starts a cluster, the other shows how it is.
+//! `holdfast dev`, which starts a local cluster, and `holdfast status`, which reports its health.
 
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
@@ -13,24 +13,24 @@ use tempfile::TempDir;
 
 const HOLDFAST: &str = env!("CARGO_BIN_EXE_holdfast-tested");
 
-/// How long a test waits for something that must happen.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// How long to wait for an expected line of output.
+const OUTPUT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A started `holdfast dev`; killed when dropped, which ends its nodes, too.
+/// A running `holdfast dev`. Killed on drop, which also stops its nodes.
 struct Dev {
     child: Child,
-    folder: PathBuf,
+    dir: PathBuf,
     endpoints: Vec<String>,
     lines: Receiver<String>,
     seen: Vec<String>,
 }
 
 impl Dev {
-    fn start(folder: &Path, base_port: u16, more: &[&str]) -> Self {
+    fn start(dir: &Path, base_port: u16, extra_flags: &[&str]) -> Self {
         let mut child = Command::new(HOLDFAST)
             .args(["dev", "--base-port", &base_port.to_string(), "--data-dir"])
-            .arg(folder)
-            .args(more)
+            .arg(dir)
+            .args(extra_flags)
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::inherit())
@@ -45,22 +45,22 @@ impl Dev {
                 }
             }
         });
-        let endpoint = |place: u16| format!("127.0.0.1:{}", base_port + 10 * place);
+        let endpoint = |index: u16| format!("127.0.0.1:{}", base_port + 10 * index);
         Self {
             child,
-            folder: folder.to_owned(),
+            dir: dir.to_owned(),
             endpoints: (0..3).map(endpoint).collect(),
             lines,
             seen: Vec::new(),
         }
     }
 
-    /// Reads on until a line contains a text.
+    /// Reads output until a line contains `text`.
     fn wait_for(&mut self, text: &str) -> String {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + OUTPUT_TIMEOUT;
         loop {
-            let left = deadline.saturating_duration_since(Instant::now());
-            match self.lines.recv_timeout(left) {
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            match self.lines.recv_timeout(remaining) {
                 Ok(line) => {
                     self.seen.push(line.clone());
                     if line.contains(text) {
@@ -72,14 +72,14 @@ impl Dev {
         }
     }
 
-    /// The process of a node, from the lock file in its folder.
+    /// Reads a node's PID from its lock file.
     fn pid(&self, name: &str) -> Pid {
         self.pid_after(name, None)
     }
 
-    /// The same, once it is another than before: a node takes the lock before it writes its number there.
+    /// Like [`Self::pid`], but waits until it differs from `before`: a node takes the lock before it writes its PID.
     fn pid_after(&self, name: &str, before: Option<Pid>) -> Pid {
-        let lock = self.folder.join(name).join("member/lock");
+        let lock = self.dir.join(name).join("member/lock");
         eventually("a new pid in the lock file", || {
             let text = std::fs::read_to_string(&lock).unwrap();
             let pid = text.trim().parse().ok().and_then(Pid::from_raw);
@@ -95,7 +95,7 @@ impl Dev {
         kill_process(Pid::from_child(&self.child), signal).unwrap();
     }
 
-    /// SIGTERM; the exit code.
+    /// Sends SIGTERM and returns the exit code.
     fn terminate(mut self) -> Option<i32> {
         self.signal(Signal::TERM);
         self.child.wait().unwrap().code()
@@ -109,7 +109,7 @@ impl Dev {
 
 impl Drop for Dev {
     fn drop(&mut self) {
-        // The program may have ended already.
+        // The process may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -124,20 +124,20 @@ fn status(arguments: &[&str]) -> (Option<i32>, String) {
     (status.code(), String::from_utf8(stdout).unwrap())
 }
 
-fn restart(folder: &Path, name: &str) -> (Option<i32>, String) {
+fn restart(dir: &Path, name: &str) -> (Option<i32>, String) {
     let Output { status, stderr, .. } = Command::new(HOLDFAST)
         .args(["dev", "restart", name, "--data-dir"])
-        .arg(folder)
+        .arg(dir)
         .output()
         .unwrap();
     (status.code(), String::from_utf8(stderr).unwrap())
 }
 
-fn refusal(folder: &Path, more: &[&str]) -> String {
+fn startup_error(dir: &Path, extra_flags: &[&str]) -> String {
     let Output { status, stderr, .. } = Command::new(HOLDFAST)
         .args(["dev", "--data-dir"])
-        .arg(folder)
-        .args(more)
+        .arg(dir)
+        .args(extra_flags)
         .output()
         .unwrap();
     assert_eq!(status.code(), Some(1));
@@ -155,13 +155,13 @@ fn roles(report: &Value) -> Vec<&str> {
     roles
 }
 
-/// A zombie does not run: it has ended, and waits for the process that inherited it.
+/// Returns whether a process is running. A zombie is not.
 fn is_running(pid: Pid) -> bool {
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_nonzero()));
     stat.is_ok_and(|stat| !stat.contains(") Z "))
 }
 
-fn await_ended(pids: &[Pid]) {
+fn await_exit(pids: &[Pid]) {
     eventually("the processes to exit", || {
         !pids.iter().any(|pid| is_running(*pid))
     });
@@ -169,9 +169,9 @@ fn await_ended(pids: &[Pid]) {
 
 #[test]
 fn three_nodes_start_one_is_killed_and_restarted_and_all_stop() {
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let base_port = holdfast_testkit::free_base_port();
-    let mut dev = Dev::start(folder.path(), base_port, &[]);
+    let mut dev = Dev::start(dir.path(), base_port, &[]);
     dev.wait_for("etcdctl --endpoints=127.0.0.1:");
     dev.wait_for("All nodes answer;");
     let (code, report) = dev.status();
@@ -213,55 +213,55 @@ fn three_nodes_start_one_is_killed_and_restarted_and_all_stop() {
     let reason = dead.unwrap()["reason"].as_str().unwrap();
     assert!(reason.contains("nobody listens there"), "{reason}");
 
-    // A node that has ended can be restarted, and so can one that runs, or that is paused.
+    // A node can be restarted whether it has exited, is running or is paused.
     let mut pids = pids;
     for (name, is_paused) in [(&*leader, false), ("n1", false), ("n2", true)] {
         let before = dev.pid(name);
         if is_paused {
             kill_process(before, Signal::STOP).unwrap();
         }
-        let (code, text) = restart(folder.path(), name);
+        let (code, text) = restart(dir.path(), name);
         assert_eq!((code, &*text), (Some(0), &*format!("{name} runs again.\n")));
         dev.wait_for(&format!("{name} starts again."));
         pids.push(dev.pid_after(name, Some(before)));
     }
-    let (code, text) = restart(folder.path(), "n4");
+    let (code, text) = restart(dir.path(), "n4");
     assert!(text.contains("there are n1, n2, n3"), "{text}");
     assert_eq!(code, Some(1));
 
     assert_eq!(dev.terminate(), Some(0));
-    let (code, text) = restart(folder.path(), "n1");
+    let (code, text) = restart(dir.path(), "n1");
     assert!(text.contains("no holdfast dev runs"), "{text}");
     assert_eq!(code, Some(1));
     assert!(pids.iter().all(|pid| !is_running(*pid)));
 
-    // The next start continues this cluster, with all nodes.
-    let mut dev = Dev::start(folder.path(), base_port, &[]);
+    // The next run resumes this cluster with all its nodes.
+    let mut dev = Dev::start(dir.path(), base_port, &[]);
     dev.wait_for("is kept");
     dev.wait_for("All nodes answer;");
-    let text = refusal(folder.path(), &["--fresh"]);
+    let text = startup_error(dir.path(), &["--fresh"]);
     assert!(text.contains("another holdfast dev"), "{text}");
     assert_eq!(dev.terminate(), Some(0));
 }
 
 #[test]
 fn nodes_do_not_outlive_the_program_that_started_them() {
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let mut dev = Dev::start(
-        folder.path(),
+        dir.path(),
         holdfast_testkit::free_base_port(),
         &["--nodes=3"],
     );
     dev.wait_for("All nodes answer;");
     let pids = dev.pids();
     assert!(pids.iter().all(|pid| is_running(*pid)));
-    // A node answers a moment before its start is over. If it ended during its start, it would log nothing.
-    let log = || std::fs::read_to_string(folder.path().join("n2.log")).unwrap();
+    // A node responds slightly before its startup completes. If it exited during startup, it would log nothing.
+    let log = || std::fs::read_to_string(dir.path().join("n2.log")).unwrap();
     while !log().contains("ready to serve client requests") {
         std::thread::sleep(Duration::from_millis(10));
     }
     dev.signal(Signal::KILL);
-    await_ended(&pids);
+    await_exit(&pids);
     let log = log();
     assert!(log.contains("end of standard input"), "{log}");
     assert!(log.ends_with("\"stopped\"}\n"), "{log}");
@@ -269,17 +269,17 @@ fn nodes_do_not_outlive_the_program_that_started_them() {
 
 #[test]
 fn the_fresh_flag_replaces_the_old_cluster_and_one_node_is_enough() {
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let base_port = holdfast_testkit::free_base_port();
-    let mut dev = Dev::start(folder.path(), base_port, &["--nodes", "1"]);
+    let mut dev = Dev::start(dir.path(), base_port, &["--nodes", "1"]);
     dev.wait_for("All nodes answer; n1 is the leader.");
     assert_eq!(dev.terminate(), Some(0));
-    let text = refusal(folder.path(), &["--nodes", "3"]);
+    let text = startup_error(dir.path(), &["--nodes", "3"]);
     assert!(text.contains("has a cluster with --nodes 1"), "{text}");
-    let log = folder.path().join("n1.log");
+    let log = dir.path().join("n1.log");
     std::fs::write(&log, "old\n").unwrap();
 
-    let mut dev = Dev::start(folder.path(), base_port, &["--nodes", "1", "--fresh"]);
+    let mut dev = Dev::start(dir.path(), base_port, &["--nodes", "1", "--fresh"]);
     dev.wait_for("is new");
     dev.wait_for("All nodes answer;");
     assert!(!std::fs::read_to_string(&log).unwrap().contains("old\n"));
@@ -291,69 +291,69 @@ fn the_fresh_flag_replaces_the_old_cluster_and_one_node_is_enough() {
 }
 
 #[test]
-fn nodes_with_tls_answer_only_with_the_certificates_of_the_folder() {
-    let folder = TempDir::new().unwrap();
+fn tls_nodes_require_the_generated_certificates() {
+    let dir = TempDir::new().unwrap();
     let base_port = holdfast_testkit::free_base_port();
-    let mut dev = Dev::start(folder.path(), base_port, &["--tls"]);
+    let mut dev = Dev::start(dir.path(), base_port, &["--tls"]);
     let line = dev.wait_for("etcdctl --endpoints=https://127.0.0.1:");
-    let file = |name: &str| folder.path().join("pki").join(name).display().to_string();
+    let file = |name: &str| dir.path().join("pki").join(name).display().to_string();
     assert!(line.contains(&file("ca.crt")), "{line}");
     dev.wait_for("All nodes answer;");
     let endpoint = format!("https://{}", dev.endpoints[0]);
     let [ca, certificate, key] = ["ca.crt", "admin.crt", "admin.key"].map(file);
-    let trusting = ["--cluster", "--endpoints", &endpoint, "--cacert", &ca];
-    let (code, text) = status(&trusting);
+    let ca_only = ["--cluster", "--endpoints", &endpoint, "--cacert", &ca];
+    let (code, text) = status(&ca_only);
     assert_eq!(code, Some(1), "{text}");
-    let known = [&trusting[..], &["--cert", &certificate, "--key", &key]].concat();
-    let (code, text) = status(&known);
+    let with_certificate = [&ca_only[..], &["--cert", &certificate, "--key", &key]].concat();
+    let (code, text) = status(&with_certificate);
     assert_eq!(code, Some(0), "{text}");
     assert_eq!(dev.terminate(), Some(0));
-    // The next start goes on as before.
-    let mut dev = Dev::start(folder.path(), base_port, &[]);
+    // The next run keeps the TLS setting.
+    let mut dev = Dev::start(dir.path(), base_port, &[]);
     dev.wait_for("etcdctl --endpoints=https://127.0.0.1:");
     dev.wait_for("All nodes answer;");
     assert_eq!(dev.terminate(), Some(0));
 }
 
 #[test]
-fn without_the_resource_api_nodes_take_the_objects_of_a_kube_apiserver() {
-    let folder = TempDir::new().unwrap();
+fn etcd_only_nodes_accept_writes_under_registry() {
+    let dir = TempDir::new().unwrap();
     let flags = ["--nodes=1", "--etcd-only"];
-    let mut dev = Dev::start(folder.path(), holdfast_testkit::free_base_port(), &flags);
+    let mut dev = Dev::start(dir.path(), holdfast_testkit::free_base_port(), &flags);
     dev.wait_for("All nodes answer;");
     let put = Command::new(holdfast_testkit::etcdctl())
         .args(["--endpoints", &dev.endpoints[0]])
         .args(["put", "/registry/pods/default/web", "{}"])
         .output()
         .unwrap();
-    let complaint = String::from_utf8_lossy(&put.stderr);
-    assert!(put.status.success(), "{complaint}");
-    let greeting = dev.seen.join("\n");
-    assert!(!greeting.contains("kubectl"), "{greeting}");
+    let stderr = String::from_utf8_lossy(&put.stderr);
+    assert!(put.status.success(), "{stderr}");
+    let banner = dev.seen.join("\n");
+    assert!(!banner.contains("kubectl"), "{banner}");
     assert_eq!(dev.terminate(), Some(0));
 }
 
 #[test]
 fn the_error_names_a_port_in_use_and_no_node_starts() {
-    let folder = TempDir::new().unwrap();
-    let taken = Node::start(&folder.path().join("other"));
+    let dir = TempDir::new().unwrap();
+    let taken = Node::start(&dir.path().join("other"));
     let (_, port) = taken.endpoint.rsplit_once(':').unwrap();
-    let dev = folder.path().join("dev");
-    let text = refusal(&dev, &["--nodes=1", "--base-port", port]);
+    let dev = dir.path().join("dev");
+    let text = startup_error(&dev, &["--nodes=1", "--base-port", port]);
     assert!(
         text.contains(&format!("cannot use 127.0.0.1:{port} for n1")),
         "{text}"
     );
-    let left: Vec<_> = std::fs::read_dir(&dev).unwrap().collect();
-    // A start with another port does not contradict what is in the folder.
-    assert_eq!(left.len(), 1, "{left:?}");
+    let entries: Vec<_> = std::fs::read_dir(&dev).unwrap().collect();
+    // The failed start left no configuration that would conflict with another port.
+    assert_eq!(entries.len(), 1, "{entries:?}");
     let mut dev = Dev::start(&dev, holdfast_testkit::free_base_port(), &["--nodes=1"]);
     dev.wait_for("All nodes answer;");
     assert_eq!(dev.terminate(), Some(0));
 }
 
 #[test]
-fn status_explains_why_no_member_answers_and_fails() {
+fn status_fails_with_a_reason_if_no_member_responds() {
     let endpoint = format!("127.0.0.1:{}", holdfast_testkit::free_port());
     let (code, text) = status(&["--endpoints", &endpoint]);
     assert_eq!(code, Some(1));
@@ -363,12 +363,9 @@ fn status_explains_why_no_member_answers_and_fails() {
 
 #[test]
 fn status_recognizes_a_peer_port() {
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let peer = format!("127.0.0.1:{}", holdfast_testkit::free_port());
-    let _node = Node::start_with(
-        folder.path(),
-        &[&format!("--listen-peer-urls=http://{peer}")],
-    );
+    let _node = Node::start_with(dir.path(), &[&format!("--listen-peer-urls=http://{peer}")]);
     let (code, text) = status(&["--endpoints", &peer]);
     assert!(text.contains("is it a peer port?"), "{text}");
     assert_eq!(code, Some(1));

@@ -1,4 +1,4 @@
-//! The `holdfast` program as a shell, a unit file or a person sees it.
+//! The `holdfast` binary's flags, output, signals and exit codes.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -12,7 +12,7 @@ use holdfast_testkit::http;
 
 const HOLDFAST: &str = env!("CARGO_BIN_EXE_holdfast-tested");
 
-/// The program, without the environment variables that would change its settings.
+/// Returns a command for the binary, without the environment variables that would configure it.
 pub(super) fn holdfast(arguments: &[&str]) -> Command {
     let mut command = Command::new(HOLDFAST);
     command.args(arguments);
@@ -34,7 +34,7 @@ fn run(arguments: &[&str]) -> (Option<i32>, String, String) {
     (status.code(), text(stdout), text(stderr))
 }
 
-/// A node that has said it is ready; killed when dropped.
+/// A node that has logged that it is ready. Killed on drop.
 struct Node {
     child: Child,
     log: BufReader<std::process::ChildStderr>,
@@ -43,14 +43,14 @@ struct Node {
 }
 
 impl Node {
-    fn start(data_dir: &Path, more: &[&str]) -> Self {
+    fn start(data_dir: &Path, extra_flags: &[&str]) -> Self {
         let data_dir = format!("--data-dir={}", data_dir.display());
         let any_port = [
             "--listen-client-urls=http://127.0.0.1:0",
             "--advertise-client-urls=http://127.0.0.1:0",
         ];
         let mut child = holdfast(&[&data_dir, any_port[0], any_port[1]])
-            .args(more)
+            .args(extra_flags)
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
@@ -69,7 +69,7 @@ impl Node {
         node
     }
 
-    /// Reads the log up to a message.
+    /// Reads the log until `message` appears.
     fn wait_for(&mut self, message: &str) -> serde_json::Value {
         loop {
             let mut line = String::new();
@@ -124,9 +124,9 @@ fn request(address: &str, method: &str, path: &str) -> (u16, String) {
         "{method} {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n"
     )
     .unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    let (head, body) = response.split_once("\r\n\r\n").unwrap();
     (
         head.split(' ').nth(1).unwrap().parse().unwrap(),
         body.to_owned(),
@@ -150,7 +150,7 @@ fn help_and_version_go_to_standard_output() {
 }
 
 #[test]
-fn an_unknown_flag_ends_with_code_2_and_a_hint() {
+fn unknown_flag_exits_with_code_2_and_a_hint() {
     let (code, output, error) = run(&["--data-dri=x"]);
     assert_eq!(code, Some(2));
     assert_eq!(output, "");
@@ -162,16 +162,16 @@ fn an_unknown_flag_ends_with_code_2_and_a_hint() {
 }
 
 #[test]
-fn flags_that_must_not_be_ignored_are_refused_until_they_are_built() {
+fn unimplemented_flags_that_cannot_be_ignored_are_rejected() {
     let (code, _, error) = run(&["--discovery=http://127.0.0.1:1"]);
     assert_eq!(code, Some(2));
     assert!(error.contains("--discovery is not built yet"), "{error}");
 }
 
 #[test]
-fn a_node_serves_http_logs_that_it_does_and_stops_on_a_signal() {
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
+fn node_serves_http_endpoints_and_stops_on_sigterm() {
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
     let node = Node::start(
         &data,
         &[
@@ -250,28 +250,28 @@ fn a_node_serves_http_logs_that_it_does_and_stops_on_a_signal() {
 }
 
 #[test]
-fn a_node_goes_on_although_nobody_reads_its_log() {
-    let folder = tempfile::tempdir().unwrap();
-    let node = Node::start(folder.path(), &["--warning-unary-request-duration=0s"]);
+fn blocked_log_pipe_does_not_block_requests() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(dir.path(), &["--warning-unary-request-duration=0s"]);
     let client = node.client.clone();
     let (done, is_done) = channel();
     std::thread::spawn(move || {
-        // Each of them is logged with about 400 bytes, and a pipe takes 64 KiB.
+        // Each request logs about 400 bytes, and a pipe holds 64 KiB.
         for _ in 0..500 {
-            let answer = http::post(&client, "/v3/kv/range", r#"{"key":"YQ=="}"#);
-            assert_eq!(answer.status, 200, "{answer:?}");
+            let response = http::post(&client, "/v3/kv/range", r#"{"key":"YQ=="}"#);
+            assert_eq!(response.status, 200, "{response:?}");
         }
         done.send(())
     });
     let waited = is_done.recv_timeout(Duration::from_secs(60));
-    waited.expect("requests do not wait for who reads the log");
+    waited.expect("requests should not block on the log");
     assert_eq!(node.terminate(), Some(0));
 }
 
 #[test]
 fn the_metrics_port_serves_only_metrics_and_health() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut node = Node::start(folder.path(), &["--listen-metrics-urls=http://127.0.0.1:0"]);
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = Node::start(dir.path(), &["--listen-metrics-urls=http://127.0.0.1:0"]);
     let serving = node.wait_for("serving without encryption");
     let monitoring = serving["address"].as_str().unwrap();
     assert_eq!(serving["traffic"], "metrics");
@@ -281,10 +281,10 @@ fn the_metrics_port_serves_only_metrics_and_health() {
 }
 
 #[test]
-fn a_second_node_on_the_same_folder_learns_which_process_uses_it() {
-    let folder = tempfile::tempdir().unwrap();
-    let node = Node::start(folder.path(), &[]);
-    let data_dir = format!("--data-dir={}", folder.path().display());
+fn locked_data_dir_error_names_the_owning_process() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(dir.path(), &[]);
+    let data_dir = format!("--data-dir={}", dir.path().display());
     let urls = [
         "--listen-client-urls=http://127.0.0.1:0",
         "--advertise-client-urls=http://127.0.0.1:0",
@@ -301,11 +301,11 @@ fn a_second_node_on_the_same_folder_learns_which_process_uses_it() {
 }
 
 #[test]
-fn the_error_names_a_port_in_use_and_no_folder_is_created() {
-    let folder = tempfile::tempdir().unwrap();
+fn port_in_use_is_reported_and_no_data_dir_is_created() {
+    let dir = tempfile::tempdir().unwrap();
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", taken.local_addr().unwrap());
-    let data = folder.path().join("data");
+    let data = dir.path().join("data");
     let (code, _, log) = run(&[
         &format!("--data-dir={}", data.display()),
         &format!("--listen-client-urls={url}"),
@@ -317,9 +317,9 @@ fn the_error_names_a_port_in_use_and_no_folder_is_created() {
 }
 
 #[test]
-fn a_wrong_list_of_members_is_refused_before_a_folder_is_created() {
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
+fn invalid_initial_cluster_is_rejected_before_the_data_dir_is_created() {
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
     let (code, _, log) = run(&[
         &format!("--data-dir={}", data.display()),
         "--listen-client-urls=http://127.0.0.1:0",
@@ -337,8 +337,8 @@ fn a_wrong_list_of_members_is_refused_before_a_folder_is_created() {
 
 #[test]
 fn a_stopped_nodes_log_can_be_dumped() {
-    let folder = tempfile::tempdir().unwrap();
-    let data_dir = format!("--data-dir={}", folder.path().display());
+    let dir = tempfile::tempdir().unwrap();
+    let data_dir = format!("--data-dir={}", dir.path().display());
     let (code, _, error) = run(&["dump", &format!("{data_dir}/nothing")]);
     assert_eq!(code, Some(1));
     assert!(
@@ -346,7 +346,7 @@ fn a_stopped_nodes_log_can_be_dumped() {
         "{error}"
     );
 
-    assert_eq!(Node::start(folder.path(), &[]).terminate(), Some(0));
+    assert_eq!(Node::start(dir.path(), &[]).terminate(), Some(0));
     let (code, output, error) = run(&["dump", &data_dir]);
     assert_eq!(code, Some(0), "{error}");
     let lines: Vec<serde_json::Value> = output
@@ -376,7 +376,7 @@ fn a_stopped_nodes_log_can_be_dumped() {
 
 #[test]
 fn a_killed_node_starts_again_with_a_higher_boot_counter() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let boot = |node: &Node| {
         let line = node
             .lines
@@ -389,25 +389,25 @@ fn a_killed_node_starts_again_with_a_higher_boot_counter() {
         )
     };
     let cluster = "cdf818194e3a8c32".to_owned();
-    let first = Node::start(folder.path(), &[]);
+    let first = Node::start(dir.path(), &[]);
     assert_eq!(boot(&first), (1, cluster.clone()));
     drop(first);
-    let second = Node::start(folder.path(), &["--initial-cluster-token=other"]);
+    let second = Node::start(dir.path(), &["--initial-cluster-token=other"]);
     assert_eq!(
         boot(&second),
         (2, cluster),
-        "what bootstraps a cluster is ignored later"
+        "bootstrap flags should be ignored after the first start"
     );
     assert_eq!(second.get("/health").0, 200);
 }
 
 #[test]
 fn the_service_manager_is_notified_when_the_node_is_ready() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("notify");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("notify");
     let receiver = std::os::unix::net::UnixDatagram::bind(&path).unwrap();
     let mut child = holdfast(&[
-        &format!("--data-dir={}", folder.path().join("data").display()),
+        &format!("--data-dir={}", dir.path().join("data").display()),
         "--listen-client-urls=http://127.0.0.1:0",
         "--advertise-client-urls=http://127.0.0.1:0",
         "--log-outputs=/dev/null",
@@ -427,11 +427,11 @@ fn the_service_manager_is_notified_when_the_node_is_ready() {
 }
 
 #[test]
-fn a_node_without_arguments_prints_which_command_to_type_next() {
-    let folder = tempfile::tempdir().unwrap();
-    // The settings come by variables, so that the test needs no fixed port.
+fn node_without_arguments_prints_getting_started_hints() {
+    let dir = tempfile::tempdir().unwrap();
+    // Configure through environment variables, so that the test needs no fixed port.
     let mut child = holdfast(&[])
-        .current_dir(folder.path())
+        .current_dir(dir.path())
         .env("ETCD_LISTEN_CLIENT_URLS", "http://127.0.0.1:0")
         .env("ETCD_ADVERTISE_CLIENT_URLS", "http://127.0.0.1:0")
         .stdout(Stdio::piped())
@@ -455,23 +455,23 @@ fn a_node_without_arguments_prints_which_command_to_type_next() {
         text.iter().any(|line| line.ends_with("put greeting hello")),
         "{text:?}"
     );
-    assert!(fs::metadata(folder.path().join("default.etcd/member/identity.json")).is_ok());
+    assert!(fs::metadata(dir.path().join("default.etcd/member/identity.json")).is_ok());
 }
 
 #[test]
-fn a_kubeconfig_that_is_printed_into_a_file_is_only_for_its_owner() {
+fn kubeconfig_redirected_to_a_file_gets_mode_0600() {
     use std::os::unix::fs::PermissionsExt as _;
 
-    let folder = tempfile::tempdir().unwrap();
-    fs::write(folder.path().join("admin.kubeconfig"), "key").unwrap();
-    let copy = folder.path().join("copy");
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("admin.kubeconfig"), "key").unwrap();
+    let copy = dir.path().join("copy");
     let file = fs::File::create(&copy).unwrap();
     file.set_permissions(fs::Permissions::from_mode(0o644))
         .unwrap();
     let mut command = holdfast(&["kubeconfig", "--data-dir"]);
     assert!(
         command
-            .arg(folder.path())
+            .arg(dir.path())
             .stdout(file)
             .status()
             .unwrap()

@@ -1,10 +1,10 @@
-//! The commands of the binary: flags, messages and exit codes.
+//! Tests of the command line: flags, messages and exit codes.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 mod dev;
+mod drop_in;
+mod etcd_import;
 mod flags;
 mod migrate;
 mod ports;
-mod takeover;
-mod units;

@@ -1,5 +1,5 @@
-//! Compaction through the real binary: `physical` waits for the disk, a killed node continues where it was, and a node
-//! compacts by itself if told to.
+//! Compaction in the server binary: `physical` waits for durability, a killed node resumes it, and auto-compaction
+//! works.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 use holdfast_client::{Client, Keys};
 use holdfast_proto::etcd::etcdserverpb::{CompactionRequest, RangeRequest};
 use holdfast_state::engine::rocks::{RocksEngine, RocksOptions};
-use holdfast_state::engine::{Family, StateEngine, Step};
+use holdfast_state::engine::{StateEngine, Step};
+use holdfast_state::schema::Family;
 use holdfast_state::{schema, snapshot};
 use holdfast_testkit::{Node, eventually, eventually_async, http};
 use tonic::{Code, Request};
@@ -18,8 +19,8 @@ async fn connect(node: &Node) -> Client {
         .unwrap()
 }
 
-/// Puts keys, puts them again, and deletes some. Returns the newest revision.
-async fn history(client: &Client) -> i64 {
+/// Writes, overwrites and deletes keys. Returns the latest revision.
+async fn write_history(client: &Client) -> i64 {
     for round in 0..3 {
         for key in 0..20 {
             client
@@ -39,7 +40,7 @@ fn physical(revision: i64) -> CompactionRequest {
     }
 }
 
-/// What a stopped node has on its disk: tombstones and changes before a revision, and the revision it compacted to.
+/// The on-disk state of a stopped node: tombstones and changes before a revision, and the compacted revision.
 struct Disk {
     tombstones: usize,
     changes: usize,
@@ -80,11 +81,11 @@ async fn is_compacted(client: &Client, revision: i64) -> bool {
         revision,
         ..RangeRequest::default()
     };
-    let answer = client.kv().range(request).await;
-    answer.is_err_and(|status| status.code() == Code::OutOfRange)
+    let response = client.kv().range(request).await;
+    response.is_err_and(|status| status.code() == Code::OutOfRange)
 }
 
-/// A metric without labels.
+/// Returns the value of a metric without labels.
 fn metric(node: &Node, name: &str) -> i64 {
     let text = http::get(&node.endpoint, "/metrics").body;
     let line = text.lines().find_map(|line| line.strip_prefix(name));
@@ -92,24 +93,24 @@ fn metric(node: &Node, name: &str) -> i64 {
 }
 
 #[tokio::test]
-async fn a_physical_compaction_is_on_the_disk_before_it_is_answered() {
+async fn physical_compaction_is_durable_before_it_returns() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path());
     let client = connect(&node).await;
-    let newest = history(&client).await;
-    client.kv().compact(physical(newest - 1)).await.unwrap();
-    assert_eq!(metric(&node, "holdfast_compaction_horizon"), newest - 1);
-    assert_eq!(metric(&node, "holdfast_compaction_swept"), newest - 1);
+    let latest = write_history(&client).await;
+    client.kv().compact(physical(latest - 1)).await.unwrap();
+    assert_eq!(metric(&node, "holdfast_compaction_horizon"), latest - 1);
+    assert_eq!(metric(&node, "holdfast_compaction_swept"), latest - 1);
     assert!(metric(&node, "etcd_debugging_mvcc_db_compaction_keys_total") > 30);
-    // After a kill, the disk has only what was durable by then.
+    // After a kill, the disk has only what was already durable.
     node.kill();
-    let disk = disk(data.path(), newest - 1);
+    let disk = disk(data.path(), latest - 1);
     assert_eq!((disk.tombstones, disk.changes), (0, 0));
-    assert_eq!(disk.compacted, newest - 1);
+    assert_eq!(disk.compacted, latest - 1);
 }
 
 #[tokio::test]
-async fn a_killed_node_continues_the_sweep_after_its_restart() {
+async fn killed_node_resumes_garbage_collection_after_a_restart() {
     let data = tempfile::tempdir().unwrap();
     let slow = [
         "--compaction-batch-limit=1",
@@ -117,32 +118,32 @@ async fn a_killed_node_continues_the_sweep_after_its_restart() {
     ];
     let node = Node::start_with(data.path(), &slow);
     let client = connect(&node).await;
-    let newest = history(&client).await;
+    let latest = write_history(&client).await;
     let mut kv = client.kv();
-    let mut request = Request::new(physical(newest));
+    let mut request = Request::new(physical(latest));
     request.set_timeout(Duration::from_millis(700));
     let late = kv.compact(request).await.unwrap_err();
     assert!(matches!(
         late.code(),
         Code::DeadlineExceeded | Code::Cancelled
     ));
-    assert!(is_compacted(&client, newest - 1).await);
-    // The horizon follows once the compaction is on the disk.
+    assert!(is_compacted(&client, latest - 1).await);
+    // The horizon advances once the compaction is durable.
     eventually("the horizon to advance", || {
-        metric(&node, "holdfast_compaction_horizon") >= newest
+        metric(&node, "holdfast_compaction_horizon") >= latest
     });
-    assert!(metric(&node, "holdfast_compaction_swept") < newest);
+    assert!(metric(&node, "holdfast_compaction_swept") < latest);
     node.kill();
-    assert!(disk(data.path(), newest).changes > 0);
+    assert!(disk(data.path(), latest).changes > 0);
     let node = Node::start(data.path());
-    eventually("the sweep to resume", || {
-        metric(&node, "holdfast_compaction_swept") >= newest
+    eventually("garbage collection to resume", || {
+        metric(&node, "holdfast_compaction_swept") >= latest
     });
     let client = connect(&node).await;
-    assert!(is_compacted(&client, newest - 1).await);
-    assert!(!is_compacted(&client, newest).await);
+    assert!(is_compacted(&client, latest - 1).await);
+    assert!(!is_compacted(&client, latest).await);
     assert!(node.terminate().success());
-    let disk = disk(data.path(), newest);
+    let disk = disk(data.path(), latest);
     assert_eq!((disk.tombstones, disk.changes), (0, 0));
 }
 
@@ -151,12 +152,12 @@ async fn auto_compaction_removes_history_that_is_older_than_the_retention() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start_with(data.path(), &["--auto-compaction-retention=1s"]);
     let client = connect(&node).await;
-    let began = Instant::now();
-    let newest = history(&client).await;
+    let started = Instant::now();
+    let latest = write_history(&client).await;
     eventually_async("a compaction", async || {
-        is_compacted(&client, newest - 1).await
+        is_compacted(&client, latest - 1).await
     })
     .await;
-    assert!(began.elapsed() >= Duration::from_secs(1));
-    assert!(!is_compacted(&client, newest).await);
+    assert!(started.elapsed() >= Duration::from_secs(1));
+    assert!(!is_compacted(&client, latest).await);
 }

@@ -1,4 +1,4 @@
-//! The real `etcdctl` against the real binary.
+//! Runs the real `etcdctl` against the server binary.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Output, Stdio};
@@ -14,8 +14,8 @@ fn etcdctl(node: &Node, arguments: &[&str]) -> Output {
         .unwrap()
 }
 
-/// What etcdctl printed; it must succeed.
-fn says(node: &Node, arguments: &[&str]) -> String {
+/// Runs etcdctl, asserts that it succeeds, and returns its stdout.
+fn run_ok(node: &Node, arguments: &[&str]) -> String {
     let output = etcdctl(node, arguments);
     assert!(
         output.status.success(),
@@ -25,8 +25,8 @@ fn says(node: &Node, arguments: &[&str]) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// What etcdctl printed to stderr; it must fail.
-fn fails(node: &Node, arguments: &[&str]) -> String {
+/// Runs etcdctl, asserts that it fails, and returns its stderr.
+fn run_err(node: &Node, arguments: &[&str]) -> String {
     let output = etcdctl(node, arguments);
     assert!(!output.status.success(), "etcdctl {arguments:?} succeeded");
     String::from_utf8(output.stderr).unwrap()
@@ -34,54 +34,54 @@ fn fails(node: &Node, arguments: &[&str]) -> String {
 
 #[test]
 fn etcdctl_puts_gets_and_deletes() {
-    let folder = tempfile::tempdir().unwrap();
-    let node = Node::start(&folder.path().join("data"));
-    assert_eq!(says(&node, &["put", "fruit/apple", "red"]), "OK\n");
-    assert_eq!(says(&node, &["put", "fruit/pear", "green"]), "OK\n");
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(&dir.path().join("data"));
+    assert_eq!(run_ok(&node, &["put", "fruit/apple", "red"]), "OK\n");
+    assert_eq!(run_ok(&node, &["put", "fruit/pear", "green"]), "OK\n");
     assert_eq!(
-        says(&node, &["put", "--prev-kv", "fruit/apple", "yellow"]),
+        run_ok(&node, &["put", "--prev-kv", "fruit/apple", "yellow"]),
         "OK\nfruit/apple\nred\n"
     );
     assert_eq!(
-        says(&node, &["get", "fruit/apple"]),
+        run_ok(&node, &["get", "fruit/apple"]),
         "fruit/apple\nyellow\n"
     );
     assert_eq!(
-        says(&node, &["get", "--prefix", "fruit/"]),
+        run_ok(&node, &["get", "--prefix", "fruit/"]),
         "fruit/apple\nyellow\nfruit/pear\ngreen\n"
     );
     assert_eq!(
-        says(&node, &["get", "--prefix", "fruit/", "--keys-only"]),
+        run_ok(&node, &["get", "--prefix", "fruit/", "--keys-only"]),
         "fruit/apple\n\nfruit/pear\n\n"
     );
     assert_eq!(
-        says(&node, &["get", "--prefix", "fruit/", "--limit", "1"]),
+        run_ok(&node, &["get", "--prefix", "fruit/", "--limit", "1"]),
         "fruit/apple\nyellow\n"
     );
     assert_eq!(
-        says(&node, &["get", "--rev", "2", "fruit/apple"]),
+        run_ok(&node, &["get", "--rev", "2", "fruit/apple"]),
         "fruit/apple\nred\n"
     );
     assert_eq!(
-        says(&node, &["get", "--consistency", "s", "fruit/pear"]),
+        run_ok(&node, &["get", "--consistency", "s", "fruit/pear"]),
         "fruit/pear\ngreen\n"
     );
     assert!(
-        says(
+        run_ok(
             &node,
             &["get", "--prefix", "fruit/", "--count-only", "-w", "fields"]
         )
         .contains("\"Count\" : 2\n")
     );
-    assert_eq!(says(&node, &["del", "--prefix", "fruit/"]), "2\n");
-    assert_eq!(says(&node, &["get", "--prefix", "fruit/"]), "");
+    assert_eq!(run_ok(&node, &["del", "--prefix", "fruit/"]), "2\n");
+    assert_eq!(run_ok(&node, &["get", "--prefix", "fruit/"]), "");
 }
 
 #[test]
 fn etcdctl_runs_transactions() {
-    let folder = tempfile::tempdir().unwrap();
-    let node = Node::start(&folder.path().join("data"));
-    says(&node, &["put", "k", "1"]);
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(&dir.path().join("data"));
+    run_ok(&node, &["put", "k", "1"]);
     let txn = |text: &str| {
         let mut child = Command::new(holdfast_testkit::etcdctl())
             .args(["--endpoints", &node.endpoint, "txn"])
@@ -113,9 +113,9 @@ fn etcdctl_runs_transactions() {
 
 #[test]
 fn etcdctl_watches_from_now_and_from_the_past() {
-    let folder = tempfile::tempdir().unwrap();
-    let node = Node::start(&folder.path().join("data"));
-    says(&node, &["put", "w/a", "1"]);
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(&dir.path().join("data"));
+    run_ok(&node, &["put", "w/a", "1"]);
     let mut watch = Command::new(holdfast_testkit::etcdctl())
         .args([
             "--endpoints",
@@ -135,9 +135,9 @@ fn etcdctl_watches_from_now_and_from_the_past() {
         .map(Result::unwrap);
     let mut next = |count: usize| lines.by_ref().take(count).collect::<Vec<_>>();
     assert_eq!(next(3), ["PUT", "w/a", "1"]);
-    says(&node, &["put", "w/a", "2"]);
+    run_ok(&node, &["put", "w/a", "2"]);
     assert_eq!(next(5), ["PUT", "w/a", "1", "w/a", "2"]);
-    says(&node, &["del", "w/a"]);
+    run_ok(&node, &["del", "w/a"]);
     assert_eq!(next(5), ["DELETE", "w/a", "2", "w/a", ""]);
     watch.kill().unwrap();
     watch.wait().unwrap();
@@ -145,35 +145,38 @@ fn etcdctl_watches_from_now_and_from_the_past() {
 
 #[test]
 fn etcdctl_compacts_and_cannot_read_compacted_revisions() {
-    let folder = tempfile::tempdir().unwrap();
-    let node = Node::start(&folder.path().join("data"));
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(&dir.path().join("data"));
     for value in ["1", "2", "3"] {
-        says(&node, &["put", "k", value]);
+        run_ok(&node, &["put", "k", value]);
     }
-    assert_eq!(says(&node, &["compaction", "3"]), "compacted revision 3\n");
-    assert_eq!(says(&node, &["get", "--rev", "3", "k"]), "k\n2\n");
+    assert_eq!(
+        run_ok(&node, &["compaction", "3"]),
+        "compacted revision 3\n"
+    );
+    assert_eq!(run_ok(&node, &["get", "--rev", "3", "k"]), "k\n2\n");
     assert!(
-        fails(&node, &["get", "--rev", "2", "k"])
+        run_err(&node, &["get", "--rev", "2", "k"])
             .contains("etcdserver: mvcc: required revision has been compacted")
     );
     assert!(
-        fails(&node, &["get", "--rev", "9", "k"])
+        run_err(&node, &["get", "--rev", "9", "k"])
             .contains("etcdserver: mvcc: required revision is a future revision")
     );
     assert!(
-        fails(&node, &["compaction", "3"])
+        run_err(&node, &["compaction", "3"])
             .contains("etcdserver: mvcc: required revision has been compacted")
     );
     assert!(
-        fails(&node, &["compaction", "9"])
+        run_err(&node, &["compaction", "9"])
             .contains("etcdserver: mvcc: required revision is a future revision")
     );
 }
 
 #[test]
 fn etcdctl_reports_health_status_and_members() {
-    let folder = tempfile::tempdir().unwrap();
-    let node = Node::start(&folder.path().join("data"));
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(&dir.path().join("data"));
     let health = etcdctl(&node, &["endpoint", "health"]);
     let text = String::from_utf8_lossy(&health.stdout).into_owned()
         + &String::from_utf8_lossy(&health.stderr);
@@ -181,7 +184,7 @@ fn etcdctl_reports_health_status_and_members() {
         health.status.success() && text.contains("is healthy"),
         "{text}"
     );
-    let status = says(&node, &["endpoint", "status", "-w", "json"]);
+    let status = run_ok(&node, &["endpoint", "status", "-w", "json"]);
     let status: serde_json::Value = serde_json::from_str(&status).unwrap();
     let status = &status[0]["Status"];
     assert_eq!(status["leader"], status["header"]["member_id"]);
@@ -189,20 +192,23 @@ fn etcdctl_reports_health_status_and_members() {
         status["dbSize"].as_u64().is_some_and(|size| size > 0),
         "{status}"
     );
-    assert_eq!(says(&node, &["member", "list"]).lines().count(), 1);
+    assert_eq!(run_ok(&node, &["member", "list"]).lines().count(), 1);
 }
 
 #[test]
 fn data_survives_a_clean_stop_and_a_kill() {
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
     let node = Node::start(&data);
-    says(&node, &["put", "k", "1"]);
-    assert!(node.terminate().success(), "SIGTERM ends it cleanly");
+    run_ok(&node, &["put", "k", "1"]);
+    assert!(
+        node.terminate().success(),
+        "SIGTERM should cause a clean exit"
+    );
     let node = Node::start(&data);
-    assert_eq!(says(&node, &["get", "k"]), "k\n1\n");
-    says(&node, &["put", "k", "2"]);
+    assert_eq!(run_ok(&node, &["get", "k"]), "k\n1\n");
+    run_ok(&node, &["put", "k", "2"]);
     node.kill();
     let node = Node::start(&data);
-    assert_eq!(says(&node, &["get", "k"]), "k\n2\n");
+    assert_eq!(run_ok(&node, &["get", "k"]), "k\n2\n");
 }

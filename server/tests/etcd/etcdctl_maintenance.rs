@@ -1,4 +1,4 @@
-//! The real `etcdctl` for alarms, status and defragmentation.
+//! Alarms, status and defragmentation with the real `etcdctl`.
 
 use std::process::Command;
 
@@ -7,14 +7,14 @@ use holdfast_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
 use holdfast_proto::etcd::etcdserverpb::{AlarmRequest, AlarmType};
 use holdfast_testkit::Node;
 
-/// What etcdctl printed, to stdout if it succeeded, else to stderr.
+/// Runs etcdctl. Returns its stdout on success and its stderr on failure.
 async fn etcdctl(node: &Node, arguments: &[&str]) -> Result<String, String> {
     let mut command = Command::new(holdfast_testkit::etcdctl());
     command
         .env("ETCDCTL_API", "3")
         .args(["--endpoints", &node.endpoint])
         .args(arguments);
-    // In a thread of its own, as the test's runtime must serve the client.
+    // Use a blocking thread, because the test's runtime must keep driving the client.
     let output = tokio::task::spawn_blocking(move || command.output());
     let output = output.await.unwrap().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
@@ -26,12 +26,12 @@ async fn etcdctl(node: &Node, arguments: &[&str]) -> Result<String, String> {
 }
 
 async fn start(flags: &[&str]) -> (tempfile::TempDir, Node, Client) {
-    let folder = tempfile::tempdir().unwrap();
-    let node = Node::start_with(&folder.path().join("data"), flags);
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start_with(&dir.path().join("data"), flags);
     let client = holdfast_client::raw::connect(node.endpoint.clone())
         .await
         .unwrap();
-    (folder, node, client)
+    (dir, node, client)
 }
 
 async fn activate(client: &Client, member_id: u64, alarm: AlarmType) {
@@ -43,7 +43,7 @@ async fn activate(client: &Client, member_id: u64, alarm: AlarmType) {
     client.maintenance().alarm(request).await.unwrap();
 }
 
-/// Go prints one space or two between the fields of a message.
+/// Collapses spaces, because Go prints one or two between the fields of a message.
 fn single_spaced(text: &str) -> String {
     text.split(' ')
         .filter(|word| !word.is_empty())
@@ -52,18 +52,18 @@ fn single_spaced(text: &str) -> String {
 }
 
 #[tokio::test]
-async fn alarms_are_listed_obeyed_shown_and_disarmed() {
-    let (_folder, node, client) = start(&[]).await;
+async fn alarms_are_listed_enforced_reported_and_disarmed() {
+    let (_dir, node, client) = start(&[]).await;
     assert_eq!(etcdctl(&node, &["alarm", "list"]).await.unwrap(), "");
     etcdctl(&node, &["put", "a", "1"]).await.unwrap();
     activate(&client, 7, AlarmType::Nospace).await;
     let listed = etcdctl(&node, &["alarm", "list"]).await.unwrap();
     assert_eq!(single_spaced(&listed), "memberID:7 alarm:NOSPACE\n");
 
-    let refused = etcdctl(&node, &["put", "a", "2"]).await.unwrap_err();
+    let rejected = etcdctl(&node, &["put", "a", "2"]).await.unwrap_err();
     assert!(
-        refused.contains("etcdserver: mvcc: database space exceeded"),
-        "{refused}"
+        rejected.contains("etcdserver: mvcc: database space exceeded"),
+        "{rejected}"
     );
     assert_eq!(etcdctl(&node, &["get", "a"]).await.unwrap(), "a\n1\n");
     assert_eq!(etcdctl(&node, &["del", "a"]).await.unwrap(), "1\n");
@@ -81,8 +81,11 @@ async fn alarms_are_listed_obeyed_shown_and_disarmed() {
     );
 
     activate(&client, 9, AlarmType::Corrupt).await;
-    let refused = etcdctl(&node, &["del", "a"]).await.unwrap_err();
-    assert!(refused.contains("etcdserver: corrupt cluster"), "{refused}");
+    let rejected = etcdctl(&node, &["del", "a"]).await.unwrap_err();
+    assert!(
+        rejected.contains("etcdserver: corrupt cluster"),
+        "{rejected}"
+    );
 
     let disarmed = etcdctl(&node, &["alarm", "disarm"]).await.unwrap();
     assert_eq!(
@@ -97,7 +100,7 @@ async fn alarms_are_listed_obeyed_shown_and_disarmed() {
 
 #[tokio::test]
 async fn status_shows_sizes_quota_and_errors_and_defrag_succeeds() {
-    let (_folder, node, _client) = start(&["--quota-backend-bytes", "1073741824"]).await;
+    let (_dir, node, _client) = start(&["--quota-backend-bytes", "1073741824"]).await;
     etcdctl(&node, &["put", "a", "1"]).await.unwrap();
     let json = ["endpoint", "status", "-w", "json"];
     let status: serde_json::Value =
@@ -119,54 +122,54 @@ async fn status_shows_sizes_quota_and_errors_and_defrag_succeeds() {
     assert!(table.contains(storage_version), "{table}");
     assert!(
         table.contains("1.1 GB"),
-        "the quota in etcdctl's words: {table}"
+        "the quota as etcdctl formats it: {table}"
     );
 
-    let done = etcdctl(&node, &["defrag"]).await.unwrap();
+    let output = etcdctl(&node, &["defrag"]).await.unwrap();
     assert!(
-        done.contains("Finished defragmenting etcd member"),
-        "{done}"
+        output.contains("Finished defragmenting etcd member"),
+        "{output}"
     );
-    // Several requests at once share one run.
+    // Concurrent requests share one run.
     let runs = (0..4).map(|_| etcdctl(&node, &["defrag"]));
-    for done in futures_util::future::join_all(runs).await {
-        assert!(done.unwrap().contains("Finished defragmenting"));
+    for output in futures_util::future::join_all(runs).await {
+        assert!(output.unwrap().contains("Finished defragmenting"));
     }
     assert_eq!(etcdctl(&node, &["get", "a"]).await.unwrap(), "a\n1\n");
     assert_eq!(etcdctl(&node, &["put", "a", "2"]).await.unwrap(), "OK\n");
 }
 
 #[tokio::test]
-async fn a_downgrade_is_refused_with_what_to_do_instead() {
-    let (_folder, node, _client) = start(&[]).await;
+async fn downgrade_is_rejected_with_an_alternative() {
+    let (_dir, node, _client) = start(&[]).await;
     for action in ["validate", "enable"] {
-        let refused = etcdctl(&node, &["downgrade", action, "3.6"]).await;
-        let refused = refused.unwrap_err();
+        let rejected = etcdctl(&node, &["downgrade", action, "3.6"]).await;
+        let rejected = rejected.unwrap_err();
         assert!(
-            refused.contains("does not become an older etcd"),
-            "{refused}"
+            rejected.contains("does not become an older etcd"),
+            "{rejected}"
         );
         assert!(
-            refused.contains("can go back to an older Holdfast"),
-            "{refused}"
+            rejected.contains("can go back to an older Holdfast"),
+            "{rejected}"
         );
     }
-    // As with etcd, there is nothing to cancel, and that is no error.
+    // As in etcd, canceling when there is no downgrade is not an error.
     let cancelled = etcdctl(&node, &["downgrade", "cancel"]).await.unwrap();
     assert!(cancelled.contains("cluster version 3.7"), "{cancelled}");
 }
 
 #[tokio::test]
-async fn alarms_outlive_the_node() {
-    let (folder, node, client) = start(&[]).await;
+async fn alarms_survive_a_restart() {
+    let (dir, node, client) = start(&[]).await;
     activate(&client, 7, AlarmType::Nospace).await;
     drop(client);
     node.kill();
-    let node = Node::start(&folder.path().join("data"));
+    let node = Node::start(&dir.path().join("data"));
     let listed = etcdctl(&node, &["alarm", "list"]).await.unwrap();
     assert_eq!(single_spaced(&listed), "memberID:7 alarm:NOSPACE\n");
     assert!(node.terminate().success());
-    let node = Node::start(&folder.path().join("data"));
+    let node = Node::start(&dir.path().join("data"));
     let listed = etcdctl(&node, &["alarm", "list"]).await.unwrap();
     assert_eq!(single_spaced(&listed), "memberID:7 alarm:NOSPACE\n");
 }

@@ -1,4 +1,4 @@
-//! The real `etcdctl` on a cluster of one: it lists, adds, changes and removes members, and the changes last.
+//! Membership changes with the real `etcdctl` on a single-member cluster, and their durability.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -6,7 +6,7 @@ use std::process::Command;
 use holdfast_testkit::{Node, http};
 use serde_json::Value;
 
-/// What etcdctl printed, to stdout if it succeeded, else to stderr.
+/// Runs etcdctl. Returns its stdout on success and its stderr on failure.
 fn etcdctl(node: &Node, arguments: &[&str]) -> Result<String, String> {
     let output = Command::new(holdfast_testkit::etcdctl())
         .args(["--endpoints", &node.endpoint])
@@ -21,14 +21,14 @@ fn etcdctl(node: &Node, arguments: &[&str]) -> Result<String, String> {
     }
 }
 
-/// The text of a refusal.
-fn refusal(node: &Node, arguments: &[&str]) -> String {
-    let complaint = etcdctl(node, arguments).unwrap_err();
-    let error = complaint.lines().last().unwrap();
+/// Runs a command that must fail, and returns its error message.
+fn error_message(node: &Node, arguments: &[&str]) -> String {
+    let stderr = etcdctl(node, arguments).unwrap_err();
+    let error = stderr.lines().last().unwrap();
     error.strip_prefix("Error: ").unwrap_or(error).to_owned()
 }
 
-/// The members, as a list in JSON.
+/// Returns the member list as JSON.
 fn members(node: &Node) -> Vec<Value> {
     let list = etcdctl(node, &["member", "list", "-w", "json"]).unwrap();
     let list: Value = serde_json::from_str(&list).unwrap();
@@ -41,7 +41,7 @@ fn learner(node: &Node) -> Option<Value> {
     members(node).into_iter().find(is_learner)
 }
 
-/// An id as etcdctl takes it.
+/// Returns a member's ID in the format that etcdctl expects.
 fn id(member: &Value) -> String {
     format!("{:x}", member["ID"].as_u64().unwrap())
 }
@@ -49,10 +49,10 @@ fn id(member: &Value) -> String {
 const PEER_PORT: &str = "--listen-peer-urls=http://127.0.0.1:0";
 
 fn start(flags: &[&str]) -> (tempfile::TempDir, PathBuf, Node) {
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
     let node = Node::start_with(&data, &[flags, &[PEER_PORT]].concat());
-    (folder, data, node)
+    (dir, data, node)
 }
 
 const ADD: [&str; 4] = [
@@ -63,12 +63,12 @@ const ADD: [&str; 4] = [
 ];
 
 #[test]
-fn a_learner_is_added_changed_and_removed_for_good() {
-    let (_folder, data, node) = start(&["--name=one"]);
-    let [own] = &members(&node)[..] else {
+fn learner_add_update_and_remove_are_durable() {
+    let (_dir, data, node) = start(&["--name=one"]);
+    let [voter] = &members(&node)[..] else {
         panic!("one member")
     };
-    assert_eq!(own["name"], "one");
+    assert_eq!(voter["name"], "one");
     let add = [&ADD[..], &["--learner"]].concat();
     let added = etcdctl(&node, &add).unwrap();
     assert!(added.contains("ETCD_INITIAL_CLUSTER_STATE=\"existing\""));
@@ -77,7 +77,11 @@ fn a_learner_is_added_changed_and_removed_for_good() {
         member["peerURLs"],
         serde_json::json!(["http://127.0.0.1:2", "http://127.0.0.1:3"])
     );
-    assert_eq!(member["name"], Value::Null, "it was not started");
+    assert_eq!(
+        member["name"],
+        Value::Null,
+        "an unstarted member has no name"
+    );
 
     let update = [
         "member",
@@ -86,7 +90,7 @@ fn a_learner_is_added_changed_and_removed_for_good() {
         "--peer-urls=http://127.0.0.1:9",
     ];
     etcdctl(&node, &update).unwrap();
-    // An acknowledged change stays, even if nothing was flushed.
+    // An acknowledged change survives even if nothing was flushed.
     node.kill();
     let node = Node::start_with(&data, &["--name=one", PEER_PORT]);
     let changed = learner(&node).unwrap();
@@ -102,19 +106,19 @@ fn a_learner_is_added_changed_and_removed_for_good() {
     let node = Node::start_with(&data, &["--name=one", PEER_PORT]);
     assert_eq!(members(&node).len(), 1);
     assert_eq!(
-        refusal(&node, &remove),
+        error_message(&node, &remove),
         "etcdserver: member not found",
-        "removed is as never there"
+        "a removed member is treated as unknown"
     );
     assert_eq!(
-        refusal(&node, &["member", "remove", &id(own)]),
+        error_message(&node, &["member", "remove", &id(voter)]),
         "etcdserver: re-configuration failed due to not enough started members"
     );
 }
 
 #[test]
 fn a_member_publishes_its_name_and_addresses_when_they_change() {
-    let (_folder, data, node) = start(&["--name=one"]);
+    let (_dir, data, node) = start(&["--name=one"]);
     let before = members(&node).remove(0);
     assert!(node.terminate().success());
     let node = Node::start_with(&data, &["--name=other", PEER_PORT]);
@@ -125,7 +129,7 @@ fn a_member_publishes_its_name_and_addresses_when_they_change() {
         after["clientURLs"],
         serde_json::json!([format!("http://{}", node.endpoint)])
     );
-    // A start that changes nothing proposes nothing: only the leader's own entry is added to the log.
+    // A restart without changes proposes nothing: only the new leader's empty entry is appended.
     let index = |node: &Node| -> u64 {
         let status = http::post(&node.endpoint, "/v3/maintenance/status", "{}");
         let status: Value = serde_json::from_str(&status.body).unwrap();
@@ -150,16 +154,16 @@ fn a_member_publishes_its_name_and_addresses_when_they_change() {
 }
 
 #[test]
-fn invalid_member_changes_are_refused_with_the_errors_of_etcd() {
-    let (_folder, _data, node) = start(&["--max-learners=2"]);
+fn invalid_member_changes_are_rejected_with_the_errors_of_etcd() {
+    let (_dir, _data, node) = start(&["--max-learners=2"]);
     const ADD: [&str; 4] = ["member", "add", "new", "--learner"];
     for url in ["http://127.0.0.1:2", "http://127.0.0.1:3"] {
         let add = [&ADD[..], &["--peer-urls", url]].concat();
         etcdctl(&node, &add).unwrap();
     }
-    let own = members(&node);
-    let own = own.iter().find(|member| member["isLearner"] != true);
-    let own = id(own.unwrap());
+    let voter = members(&node);
+    let voter = voter.iter().find(|member| member["isLearner"] != true);
+    let voter = id(voter.unwrap());
     for (arguments, expected) in [
         (
             &[&ADD[..], &["--peer-urls=http://127.0.0.1:4"]].concat()[..],
@@ -174,7 +178,7 @@ fn invalid_member_changes_are_refused_with_the_errors_of_etcd() {
             "etcdserver: Peer URLs already exists",
         ),
         (
-            &["member", "promote", &own],
+            &["member", "promote", &voter],
             "etcdserver: can only promote a learner member",
         ),
         (&["member", "promote", "7"], "etcdserver: member not found"),
@@ -183,46 +187,47 @@ fn invalid_member_changes_are_refused_with_the_errors_of_etcd() {
             "etcdserver: member not found",
         ),
         (
-            &["member", "update", &own, "--peer-urls=http://127.0.0.1:3"],
+            &["member", "update", &voter, "--peer-urls=http://127.0.0.1:3"],
             "etcdserver: Peer URLs already exists",
         ),
     ] {
-        let said = refusal(&node, arguments);
-        assert!(said.ends_with(expected), "{arguments:?}: {said}");
+        let error = error_message(&node, arguments);
+        assert!(error.ends_with(expected), "{arguments:?}: {error}");
     }
-    // etcdctl itself would refuse these URLs.
-    let own = u64::from_str_radix(&own, 16).unwrap().to_string();
-    let update = serde_json::json!({"ID": own, "peerURLs": ["nonsense"]});
-    let said = http::post(
+    // Use the gateway, because etcdctl itself would reject these URLs.
+    let voter = u64::from_str_radix(&voter, 16).unwrap().to_string();
+    let update = serde_json::json!({"ID": voter, "peerURLs": ["nonsense"]});
+    let error = http::post(
         &node.endpoint,
         "/v3/cluster/member/update",
         &update.to_string(),
     );
     assert!(
-        said.body
+        error
+            .body
             .contains("etcdserver: given member URLs are invalid"),
-        "{said:?}"
+        "{error:?}"
     );
 }
 
 #[test]
-fn a_member_that_never_ran_is_not_promoted_and_counts_as_down() {
-    let (_folder, _data, node) = start(&[]);
+fn unstarted_member_cannot_be_promoted_and_counts_as_down() {
+    let (_dir, _data, node) = start(&[]);
     etcdctl(&node, &[&ADD[..], &["--learner"]].concat()).unwrap();
     let member = learner(&node).unwrap();
     assert_eq!(
-        refusal(&node, &["member", "promote", &id(&member)]),
+        error_message(&node, &["member", "promote", &id(&member)]),
         "etcdserver: can only promote a learner member which is in sync with leader"
     );
     etcdctl(&node, &["member", "remove", &id(&member)]).unwrap();
-    // A single member may add a second one, but of three voters only one would run.
+    // A single member may add a second, but not a third: only one of three voters would be running.
     let second = ["member", "add", "second", "--peer-urls=http://127.0.0.1:4"];
     etcdctl(&node, &second).unwrap();
     let third = ["member", "add", "third", "--peer-urls=http://127.0.0.1:5"];
     assert_eq!(
-        refusal(&node, &third),
+        error_message(&node, &third),
         "etcdserver: re-configuration failed due to not enough started members"
     );
-    // Until the second member runs, it has no vote.
+    // The second member does not vote until it has started.
     etcdctl(&node, &["put", "key", "value"]).unwrap();
 }

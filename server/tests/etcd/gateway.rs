@@ -1,4 +1,4 @@
-//! The JSON gateway on a running node, path by path, and the same requests to the real etcd.
+//! The JSON gateway, endpoint by endpoint, and compared with the real etcd.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use holdfast_state::backup::bolt::read::Database;
-use holdfast_testkit::http::{Answer, call, chunk, get, head, open, post};
+use holdfast_testkit::http::{Response, call, chunk, get, head, open, post};
 use holdfast_testkit::real::Etcd;
 use holdfast_testkit::{Node, free_port};
 use http_body_util::{BodyExt, Full};
@@ -18,57 +18,57 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 fn start(flags: &[&str]) -> (tempfile::TempDir, Node) {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let node = Node::start_with(
-        &folder.path().join("data"),
+        &dir.path().join("data"),
         &[flags, &["--listen-peer-urls=http://127.0.0.1:0"]].concat(),
     );
-    (folder, node)
+    (dir, node)
 }
 
 fn base64(bytes: impl AsRef<[u8]>) -> String {
     STANDARD.encode(bytes)
 }
 
-fn body(answer: &Answer) -> Value {
-    serde_json::from_str(&answer.body).unwrap_or_else(|error| panic!("{error}: {answer:?}"))
+fn body(response: &Response) -> Value {
+    serde_json::from_str(&response.body).unwrap_or_else(|error| panic!("{error}: {response:?}"))
 }
 
-/// The body without its header; the call must succeed.
+/// Makes a call that must succeed, and returns the body without its header.
 fn result(node: &Node, path: &str, request: &Value) -> Value {
-    let answer = post(&node.endpoint, path, &request.to_string());
-    assert_eq!(answer.status, 200, "{path} {request}: {answer:?}");
-    assert_eq!(answer.header("content-type"), Some("application/json"));
-    let mut body = body(&answer);
+    let response = post(&node.endpoint, path, &request.to_string());
+    assert_eq!(response.status, 200, "{path} {request}: {response:?}");
+    assert_eq!(response.header("content-type"), Some("application/json"));
+    let mut body = body(&response);
     let header = body.as_object_mut().unwrap().remove("header").unwrap();
     assert!(header["cluster_id"].is_string(), "{header}");
     body
 }
 
-fn refusal(node: &Node, path: &str, request: &str) -> (u16, i64, String) {
-    let answer = post(&node.endpoint, path, request);
-    refused(&answer, &body(&answer))
+fn call_error(node: &Node, path: &str, request: &str) -> (u16, i64, String) {
+    let response = post(&node.endpoint, path, request);
+    parse_error(&response, &body(&response))
 }
 
-/// The same for a call that streams: the error is its only line.
-fn stream_refusal(node: &Node, path: &str, request: &str) -> (u16, i64, String) {
-    let answer = post(&node.endpoint, path, request);
-    assert_eq!(answer.body.find('\n'), Some(answer.body.len() - 1));
-    let body = body(&answer);
+/// Like [`call_error`], for a streaming call, whose only line is the error.
+fn stream_error(node: &Node, path: &str, request: &str) -> (u16, i64, String) {
+    let response = post(&node.endpoint, path, request);
+    assert_eq!(response.body.find('\n'), Some(response.body.len() - 1));
+    let body = body(&response);
     assert_eq!(body.as_object().unwrap().len(), 1, "{body}");
-    refused(&answer, &body["error"])
+    parse_error(&response, &body["error"])
 }
 
-fn refused(answer: &Answer, error: &Value) -> (u16, i64, String) {
-    assert_eq!(answer.header("content-type"), Some("application/json"));
+fn parse_error(response: &Response, error: &Value) -> (u16, i64, String) {
+    assert_eq!(response.header("content-type"), Some("application/json"));
     assert_eq!(error.as_object().unwrap().len(), 2, "{error}");
     let text = error["message"].as_str().unwrap().to_owned();
-    (answer.status, error["code"].as_i64().unwrap(), text)
+    (response.status, error["code"].as_i64().unwrap(), text)
 }
 
 #[test]
-fn every_available_call_answers_in_json() {
-    let (_folder, node) = start(&[]);
+fn every_available_rpc_responds_in_json() {
+    let (_dir, node) = start(&[]);
     let (a, b) = (base64("a"), base64("b"));
     assert_eq!(
         result(
@@ -108,14 +108,14 @@ fn every_available_call_answers_in_json() {
             {"request_delete_range": {"key": a, "prev_kv": true}},
         ],
     });
-    let answer = result(&node, "/v3/kv/txn", &txn);
-    assert_eq!(answer["succeeded"], true);
+    let response = result(&node, "/v3/kv/txn", &txn);
+    assert_eq!(response["succeeded"], true);
     assert_eq!(
-        answer["responses"][1]["response_txn"]["responses"][0]["response_range"]["kvs"][0]["value"],
+        response["responses"][1]["response_txn"]["responses"][0]["response_range"]["kvs"][0]["value"],
         base64("x")
     );
     assert_eq!(
-        answer["responses"][2]["response_delete_range"]["deleted"],
+        response["responses"][2]["response_delete_range"]["deleted"],
         "1"
     );
     assert_eq!(
@@ -156,19 +156,22 @@ fn every_available_call_answers_in_json() {
 
 #[test]
 fn the_gateway_has_the_same_limits_and_deadlines_as_grpc() {
-    let (_folder, node) = start(&["--max-request-bytes=10000", "--max-txn-ops=2"]);
+    let (_dir, node) = start(&["--max-request-bytes=10000", "--max-txn-ops=2"]);
     let put = |bytes: usize| json!({"key": "YQ==", "value": base64(vec![0; bytes])}).to_string();
     let put_path = "/v3/kv/put";
     assert_eq!(post(&node.endpoint, put_path, &put(9_900)).status, 200);
     let too_large = "etcdserver: request is too large".to_owned();
-    assert_eq!(refusal(&node, put_path, &put(10_000)), (400, 3, too_large));
-    let (status, code, text) = refusal(&node, put_path, &put(600_000));
+    assert_eq!(
+        call_error(&node, put_path, &put(10_000)),
+        (400, 3, too_large)
+    );
+    let (status, code, text) = call_error(&node, put_path, &put(600_000));
     assert_eq!((status, code), (429, 8));
     assert!(
         text.starts_with("grpc: received message larger than max"),
         "{text}"
     );
-    let (status, code, _) = refusal(&node, put_path, &" ".repeat(1_100_000));
+    let (status, code, _) = call_error(&node, put_path, &" ".repeat(1_100_000));
     assert_eq!(
         (status, code),
         (429, 8),
@@ -177,20 +180,20 @@ fn the_gateway_has_the_same_limits_and_deadlines_as_grpc() {
     let op = r#"{"request_range":{"key":"YQ=="}}"#;
     let txn = format!(r#"{{"success":[{op},{op},{op}]}}"#);
     let text = "etcdserver: too many operations in txn request".to_owned();
-    assert_eq!(refusal(&node, "/v3/kv/txn", &txn), (400, 3, text));
+    assert_eq!(call_error(&node, "/v3/kv/txn", &txn), (400, 3, text));
     let nested = r#"{"success":[{"request_txn":"#.repeat(20_000);
-    assert_eq!(refusal(&node, "/v3/kv/txn", &nested).0, 400);
+    assert_eq!(call_error(&node, "/v3/kv/txn", &nested).0, 400);
 
     let timed = |timeout| {
         let headers = [("Grpc-Timeout", timeout)];
-        let answer = call(
+        let response = call(
             &node.endpoint,
             "POST",
             "/v3/kv/range",
             &headers,
             r#"{"key":"YQ=="}"#,
         );
-        (answer.status, answer.body)
+        (response.status, response.body)
     };
     assert_eq!(timed("5S").0, 200);
     assert_eq!(
@@ -203,8 +206,8 @@ fn the_gateway_has_the_same_limits_and_deadlines_as_grpc() {
 }
 
 #[test]
-fn alarms_refuse_writes_with_etcds_codes() {
-    let (_folder, node) = start(&[]);
+fn alarms_reject_writes_with_etcds_codes() {
+    let (_dir, node) = start(&[]);
     let put = r#"{"key":"YQ=="}"#;
     for (name, code, text) in [
         (
@@ -221,8 +224,8 @@ fn alarms_refuse_writes_with_etcds_codes() {
         let raised = json!({"alarms": [{"memberID": "7", "alarm": name}]});
         assert_eq!(alarm("ACTIVATE"), raised);
         assert_eq!(alarm("GET"), raised);
-        let refusal = refusal(&node, "/v3/kv/put", put);
-        assert_eq!(refusal, (code.0, code.1, text.to_owned()));
+        let error = call_error(&node, "/v3/kv/put", put);
+        assert_eq!(error, (code.0, code.1, text.to_owned()));
         assert_eq!(alarm("DEACTIVATE"), raised);
         assert_eq!(post(&node.endpoint, "/v3/kv/put", put).status, 200);
     }
@@ -230,28 +233,28 @@ fn alarms_refuse_writes_with_etcds_codes() {
 
 #[test]
 fn a_snapshot_is_an_etcd_database_in_lines_of_json() {
-    let (_folder, node) = start(&[]);
+    let (_dir, node) = start(&[]);
     let value = base64(vec![7; 100_000]);
     result(
         &node,
         "/v3/kv/put",
         &json!({"key": base64("a"), "value": value}),
     );
-    let answer = post(&node.endpoint, "/v3/maintenance/snapshot", "{}");
-    assert_eq!(answer.status, 200, "{answer:?}");
-    assert_eq!(answer.header("content-type"), Some("application/json"));
-    let (mut file, mut left) = (Vec::new(), Vec::new());
-    for line in answer.body.lines() {
+    let response = post(&node.endpoint, "/v3/maintenance/snapshot", "{}");
+    assert_eq!(response.status, 200, "{response:?}");
+    assert_eq!(response.header("content-type"), Some("application/json"));
+    let (mut file, mut remaining) = (Vec::new(), Vec::new());
+    for line in response.body.lines() {
         let line: Value = serde_json::from_str(line).unwrap();
         let message = &line["result"];
         assert_eq!(message["version"], "3.7.0", "{line}");
         file.extend(STANDARD.decode(message["blob"].as_str().unwrap()).unwrap());
         let bytes = message["remaining_bytes"].as_str().unwrap_or("0");
-        left.push(bytes.parse::<u64>().unwrap());
+        remaining.push(bytes.parse::<u64>().unwrap());
     }
-    assert!(left.len() > 3 && left.is_sorted_by(|before, after| before >= after));
-    assert_eq!(left.last(), Some(&0));
-    // The last message is the digest of all before it.
+    assert!(remaining.len() > 3 && remaining.is_sorted_by(|before, after| before >= after));
+    assert_eq!(remaining.last(), Some(&0));
+    // The last message is the digest of all earlier ones.
     let (file, digest) = file.split_at(file.len() - 32);
     assert_eq!(digest, &Sha256::digest(file)[..]);
     let database = Database::open(&file).unwrap();
@@ -263,12 +266,12 @@ fn a_snapshot_is_an_etcd_database_in_lines_of_json() {
 }
 
 #[test]
-fn a_deadline_ends_every_call() {
-    let (_folder, node) = start(&[]);
+fn deadline_applies_to_every_call() {
+    let (_dir, node) = start(&[]);
     let timed = |path: &str, timeout: &str, request: &str| {
         let headers = [("Grpc-Timeout", timeout)];
-        let answer = call(&node.endpoint, "POST", path, &headers, request);
-        (answer.status, answer.body)
+        let response = call(&node.endpoint, "POST", path, &headers, request);
+        (response.status, response.body)
     };
     let late = r#"{"code":4,"message":"context deadline exceeded"}"#;
     for name in ["status", "hash", "hashkv", "defragment"] {
@@ -276,7 +279,7 @@ fn a_deadline_ends_every_call() {
         assert_eq!(timed(&path, "1n", "{}"), (504, late.to_owned()), "{name}");
         assert_eq!(timed(&path, "20S", "{}").0, 200, "{name}");
     }
-    // The put has not even begun.
+    // The put expires before it starts.
     let put = r#"{"key":"YQ=="}"#;
     assert_eq!(timed("/v3/kv/put", "1n", put), (504, late.to_owned()));
     assert_eq!(
@@ -297,7 +300,7 @@ fn a_deadline_ends_every_call() {
 
 #[test]
 fn a_watch_sends_each_response_on_a_line_of_its_own() {
-    let (_folder, node) = start(&[]);
+    let (_dir, node) = start(&[]);
     post(
         &node.endpoint,
         "/v3/kv/put",
@@ -313,7 +316,7 @@ fn a_watch_sends_each_response_on_a_line_of_its_own() {
         node.endpoint
     )
     .unwrap();
-    // In two chunks, neither of which is a JSON value.
+    // Send the request in two chunks, neither of which is valid JSON by itself.
     let (first, second) = r#"{"create_request":{"key":"YQ==","start_revision":2}}"#.split_at(7);
     for part in [first, second] {
         write!(stream, "{:x}\r\n{part}\r\n", part.len()).unwrap();
@@ -328,7 +331,7 @@ fn a_watch_sends_each_response_on_a_line_of_its_own() {
             unread = rest.to_owned();
             return line["result"].clone();
         }
-        unread += &chunk(&mut reader).expect("a watch does not end");
+        unread += &chunk(&mut reader).expect("the watch ended unexpectedly");
     };
     assert_eq!(next()["created"], true);
     assert_eq!(next()["events"][0]["kv"]["value"], "MQ==");
@@ -349,46 +352,50 @@ fn a_watch_sends_each_response_on_a_line_of_its_own() {
     write!(stream, "3\r\n[1]\r\n").unwrap();
     let last = next();
     assert_eq!(last["error"]["code"], 3, "{last}");
-    assert_eq!(chunk(&mut reader), None, "it ends with the complaint");
+    assert_eq!(
+        chunk(&mut reader),
+        None,
+        "the stream should end after the error"
+    );
 }
 
 #[test]
-fn an_invalid_watch_request_is_refused_at_once() {
-    let (_folder, node) = start(&[]);
+fn an_invalid_watch_request_is_rejected_immediately() {
+    let (_dir, node) = start(&[]);
     for request in ["[]", r#"{"create_request":5}"#, r#"{"create_request":"#] {
-        let (status, code, _) = stream_refusal(&node, "/v3/watch", request);
+        let (status, code, _) = stream_error(&node, "/v3/watch", request);
         assert_eq!((status, code), (400, 3), "{request}");
     }
-    // This call streams only after its one request is valid, so the error comes as for any other call.
-    let (status, code, _) = refusal(&node, "/v3/maintenance/snapshot", "[]");
+    // This call starts streaming only after its request is validated, so the error has the unary format.
+    let (status, code, _) = call_error(&node, "/v3/maintenance/snapshot", "[]");
     assert_eq!((status, code), (400, 3));
 }
 
 #[test]
-fn a_range_answer_in_many_pieces_is_one_json_object() {
-    let (_folder, node) = start(&[]);
+fn chunked_range_response_is_one_json_object() {
+    let (_dir, node) = start(&[]);
     let value = base64(vec![b'v'; 10_000]);
     for number in 0..60 {
         let request = json!({"key": base64(format!("k{number:02}")), "value": value});
         result(&node, "/v3/kv/put", &request);
     }
-    let answer = result(
+    let response = result(
         &node,
         "/v3/kv/range",
         &json!({"key": "AA==", "range_end": "AA=="}),
     );
-    let pairs = answer["kvs"].as_array().unwrap();
+    let pairs = response["kvs"].as_array().unwrap();
     assert_eq!(pairs.len(), 60);
     for (number, pair) in pairs.iter().enumerate() {
         assert_eq!(pair["key"], base64(format!("k{number:02}")));
         assert_eq!(pair["value"], value);
     }
-    assert_eq!(answer["count"], "60");
+    assert_eq!(response["count"], "60");
 }
 
 #[tokio::test]
 async fn http2_without_grpc_reaches_the_gateway_too() {
-    let (_folder, node) = start(&[]);
+    let (_dir, node) = start(&[]);
     let stream = tokio::net::TcpStream::connect(&node.endpoint)
         .await
         .unwrap();
@@ -411,7 +418,7 @@ async fn http2_without_grpc_reaches_the_gateway_too() {
 #[test]
 fn the_gateway_is_served_on_http_ports_but_not_on_metrics_ports() {
     let [http, metrics] = [free_port(), free_port()].map(|port| format!("127.0.0.1:{port}"));
-    let (_folder, node) = start(&[
+    let (_dir, node) = start(&[
         &format!("--listen-client-http-urls=http://{http}"),
         &format!("--listen-metrics-urls=http://{metrics}"),
         "--cors=*",
@@ -426,18 +433,18 @@ fn the_gateway_is_served_on_http_ports_but_not_on_metrics_ports() {
 
 #[test]
 fn the_gateway_can_be_turned_off() {
-    let (_folder, node) = start(&["--enable-grpc-gateway=false"]);
-    let answer = post(&node.endpoint, "/v3/kv/range", r#"{"key":"YQ=="}"#);
+    let (_dir, node) = start(&["--enable-grpc-gateway=false"]);
+    let response = post(&node.endpoint, "/v3/kv/range", r#"{"key":"YQ=="}"#);
     assert_eq!(
-        (answer.status, answer.body.as_str()),
+        (response.status, response.body.as_str()),
         (404, "404 page not found\n")
     );
 }
 
 #[test]
 fn origins_and_host_names_can_be_restricted() {
-    let (_folder, node) = start(&["--cors=http://a.example", "--host-whitelist=b.example"]);
-    let asked = |method: &str, host: &str, origin: &str| {
+    let (_dir, node) = start(&["--cors=http://a.example", "--host-whitelist=b.example"]);
+    let request_with = |method: &str, host: &str, origin: &str| {
         let headers = [("host", host), ("origin", origin)];
         call(
             &node.endpoint,
@@ -448,33 +455,33 @@ fn origins_and_host_names_can_be_restricted() {
         )
     };
     let cors = "access-control-allow-origin";
-    let answer = asked("POST", "b.example:2379", "http://a.example");
+    let response = request_with("POST", "b.example:2379", "http://a.example");
     assert_eq!(
-        (answer.status, answer.header(cors)),
+        (response.status, response.header(cors)),
         (200, Some("http://a.example"))
     );
-    let answer = asked("OPTIONS", "b.example", "http://evil.example");
-    assert_eq!((answer.status, answer.header(cors)), (200, None));
-    let answer = asked("POST", "b.example", "http://evil.example");
-    assert_eq!((answer.status, answer.header(cors)), (403, None));
-    let answer = asked("POST", "evil.example", "http://a.example");
-    assert_eq!((answer.status, answer.header(cors)), (421, None));
+    let response = request_with("OPTIONS", "b.example", "http://evil.example");
+    assert_eq!((response.status, response.header(cors)), (200, None));
+    let response = request_with("POST", "b.example", "http://evil.example");
+    assert_eq!((response.status, response.header(cors)), (403, None));
+    let response = request_with("POST", "evil.example", "http://a.example");
+    assert_eq!((response.status, response.header(cors)), (421, None));
     assert!(
-        answer.body.contains("--host-whitelist=evil.example"),
-        "{answer:?}"
+        response.body.contains("--host-whitelist=evil.example"),
+        "{response:?}"
     );
 }
 
 #[test]
-fn web_pages_can_neither_read_nor_write_by_default() {
-    let (_folder, node) = start(&[]);
-    // A page of another site, one from a file, and one that made its own name point to this node.
+fn cross_origin_requests_are_forbidden_by_default() {
+    let (_dir, node) = start(&[]);
+    // A page from another site, a page from a local file, and a DNS rebinding attack.
     for (host, origin) in [
         ("localhost:2379", "http://evil.example"),
         ("localhost:2379", "null"),
         ("evil.example:2379", "http://evil.example:2379"),
     ] {
-        // A browser asks nobody for permission before it sends text.
+        // Browsers send `text/plain` without a CORS preflight.
         let headers = [
             ("host", host),
             ("origin", origin),
@@ -482,17 +489,17 @@ fn web_pages_can_neither_read_nor_write_by_default() {
         ];
         for path in ["/v3/kv/put", "/v3/kv/range"] {
             let request = r#"{"key":"YQ=="}"#;
-            let answer = call(&node.endpoint, "POST", path, &headers, request);
-            assert_eq!(answer.status, 403, "{path} {origin}: {answer:?}");
-            assert_eq!(answer.header("access-control-allow-origin"), None);
+            let response = call(&node.endpoint, "POST", path, &headers, request);
+            assert_eq!(response.status, 403, "{path} {origin}: {response:?}");
+            assert_eq!(response.header("access-control-allow-origin"), None);
         }
     }
     let found = result(&node, "/v3/kv/range", &json!({"key": "YQ=="}));
     assert_eq!(found, json!({}), "nothing was written");
 }
 
-/// The JSON fields that cannot be the same on two servers.
-const OWN: [&str; 15] = [
+/// The JSON fields that differ between any two servers.
+const MASKED_FIELDS: [&str; 15] = [
     "cluster_id",
     "member_id",
     "raft_term",
@@ -510,21 +517,25 @@ const OWN: [&str; 15] = [
     "hash\":",
 ];
 
-/// The JSON without blanks (protojson adds some at random), and without the values of [`OWN`] fields.
-fn normal(json: &str) -> String {
+/// Removes whitespace, which protojson adds at random, and masks the values of [`MASKED_FIELDS`].
+fn normalize(json: &str) -> String {
     let mut compact = String::new();
-    let (mut is_text, mut is_escaped) = (false, false);
-    for letter in json.chars() {
-        is_escaped = is_text && !is_escaped && letter == '\\';
-        if letter == '"' && !compact.ends_with('\\') {
-            is_text = !is_text;
+    let (mut in_string, mut is_escaped) = (false, false);
+    for character in json.chars() {
+        is_escaped = in_string && !is_escaped && character == '\\';
+        if character == '"' && !compact.ends_with('\\') {
+            in_string = !in_string;
         }
-        // Go's error texts have blanks that change from build to build.
-        if is_text || !letter.is_whitespace() {
-            compact.push(if letter == '\u{a0}' { ' ' } else { letter });
+        // The whitespace in Go's error messages varies between builds.
+        if in_string || !character.is_whitespace() {
+            compact.push(if character == '\u{a0}' {
+                ' '
+            } else {
+                character
+            });
         }
     }
-    for name in OWN {
+    for name in MASKED_FIELDS {
         let start = format!("\"{name}");
         let mut from = 0;
         while let Some(found) = compact[from..].find(&start) {
@@ -540,7 +551,7 @@ fn normal(json: &str) -> String {
     compact
 }
 
-/// Sorts the members: they come by id, and ids differ with each start.
+/// Sorts the members, which are ordered by IDs that differ on each start.
 fn sort_members(compact: &mut String) {
     const LIST: &str = "\"members\":[";
     if let Some(start) = compact.find(LIST).map(|at| at + LIST.len())
@@ -556,10 +567,10 @@ fn sort_members(compact: &mut String) {
     }
 }
 
-/// The headers about the content, without those about the connection.
-fn telling(answer: &Answer) -> Vec<&(String, String)> {
+/// Returns the sorted headers, without those that depend on the connection.
+fn content_headers(response: &Response) -> Vec<&(String, String)> {
     let ignored = ["date", "content-length", "transfer-encoding", "connection"];
-    let mut headers: Vec<_> = answer
+    let mut headers: Vec<_> = response
         .headers
         .iter()
         .filter(|(name, _)| !ignored.contains(&name.as_str()))
@@ -569,10 +580,10 @@ fn telling(answer: &Answer) -> Vec<&(String, String)> {
 }
 
 #[test]
-fn the_real_etcd_answers_the_same() {
+fn gateway_responses_match_etcd() {
     holdfast_testkit::real::check_version();
     let etcd = Etcd::start();
-    let (_folder, node) = start(&["--cors=*"]);
+    let (_dir, node) = start(&["--cors=*"]);
     let (a, b, c) = (base64("a"), base64("b"), base64("c"));
     let table: Vec<(&str, String)> = [
         ("kv/put", json!({"key": a, "value": base64("1")})),
@@ -639,7 +650,7 @@ fn the_real_etcd_answers_the_same() {
         ("cluster/member/update", json!({"ID": 7, "peerURLs": ["http://127.0.0.1:1"]})),
         ("cluster/member/promote", json!({"ID": "7"})),
         ("cluster/member/add", json!({"isLearner": true, "peerURLs": ["http://127.0.0.1:1"]})),
-        // Another list of URLs: the same list within the same second would be the same member.
+        // Use a different URL list: the same list within the same second would yield the same member ID.
         ("cluster/member/add", json!({"isLearner": true, "peerURLs": ["http://127.0.0.1:1", "http://127.0.0.1:2"]})),
         ("cluster/member/add", json!({"isLearner": true, "peerURLs": ["http://127.0.0.1:2"]})),
         ("maintenance/alarm", json!({"action": "ACTIVATE", "memberID": "7", "alarm": "NOSPACE"})),
@@ -710,12 +721,20 @@ fn the_real_etcd_answers_the_same() {
             ours.status, theirs.status,
             "{path} {request}: {ours:?} {theirs:?}"
         );
-        assert_eq!(normal(&ours.body), normal(&theirs.body), "{path} {request}");
-        assert_eq!(telling(&ours), telling(&theirs), "{path} {request}");
+        assert_eq!(
+            normalize(&ours.body),
+            normalize(&theirs.body),
+            "{path} {request}"
+        );
+        assert_eq!(
+            content_headers(&ours),
+            content_headers(&theirs),
+            "{path} {request}"
+        );
     }
     assert!(compared > 40, "{compared}");
 
-    // Invalid JSON: etcd's parser and ours refuse the same texts, but in other words.
+    // Invalid JSON: both parsers reject the same inputs, but with different messages.
     let malformed = [
         "[]",
         "null",
@@ -741,7 +760,7 @@ fn the_real_etcd_answers_the_same() {
         r#"{"key":["Zg"]}"#,
     ];
     let malformed = malformed.map(|request| ("/v3/kv/range", request));
-    // Also for a call that streams its answer.
+    // Include a call with a streaming response.
     for (path, request) in malformed
         .into_iter()
         .chain([("/v3/maintenance/snapshot", "[]")])
@@ -757,10 +776,14 @@ fn the_real_etcd_answers_the_same() {
             (&body(&ours)["code"], &body(&theirs)["code"]),
             (&json!(3), &json!(3))
         );
-        assert_eq!(telling(&ours), telling(&theirs), "{request}");
+        assert_eq!(
+            content_headers(&ours),
+            content_headers(&theirs),
+            "{request}"
+        );
     }
 
-    // Methods other than POST, and paths that are not the gateway's.
+    // Methods other than POST, and paths outside the gateway.
     let plain = [
         ("GET", "/v3/kv/range"),
         ("PUT", "/v3/watch"),
@@ -777,11 +800,19 @@ fn the_real_etcd_answers_the_same() {
             ours.status, theirs.status,
             "{method} {path}: {ours:?} {theirs:?}"
         );
-        assert_eq!(normal(&ours.body), normal(&theirs.body), "{method} {path}");
-        assert_eq!(telling(&ours), telling(&theirs), "{method} {path}");
+        assert_eq!(
+            normalize(&ours.body),
+            normalize(&theirs.body),
+            "{method} {path}"
+        );
+        assert_eq!(
+            content_headers(&ours),
+            content_headers(&theirs),
+            "{method} {path}"
+        );
     }
 
-    // Deadlines, also for streams.
+    // Deadlines, including on streams.
     let key = format!(r#"{{"create_request":{{"key":"{b}"}}}}"#);
     let timed = [
         ("maintenance/hashkv", "1n", "{}"),
@@ -805,11 +836,15 @@ fn the_real_etcd_answers_the_same() {
             ours.status, theirs.status,
             "{path} {timeout}: {ours:?} {theirs:?}"
         );
-        // For a stream, etcd names one or the other: its own deadline and the reset that follows from it race.
+        // For a stream, etcd reports either error, because its own deadline races with the resulting reset.
         let reset = "stream terminated by RST_STREAM with error code: CANCEL";
-        let theirs_body = normal(&theirs.body).replace(reset, "context deadline exceeded");
-        assert_eq!(normal(&ours.body), theirs_body, "{path} {timeout}");
-        assert_eq!(telling(&ours), telling(&theirs), "{path} {timeout}");
+        let theirs_body = normalize(&theirs.body).replace(reset, "context deadline exceeded");
+        assert_eq!(normalize(&ours.body), theirs_body, "{path} {timeout}");
+        assert_eq!(
+            content_headers(&ours),
+            content_headers(&theirs),
+            "{path} {timeout}"
+        );
     }
 
     // A watch: the first three responses.
@@ -828,16 +863,19 @@ fn the_real_etcd_answers_the_same() {
             let put = format!(r#"{{"key":"{b}","value":"{b}"}}"#);
             post(endpoint, "/v3/kv/put", &put);
         }
-        let body = text.lines().map(normal).collect::<Vec<_>>().join("\n");
-        let answer = Answer {
+        let body = text.lines().map(normalize).collect::<Vec<_>>().join("\n");
+        let response = Response {
             status,
             headers,
             body,
         };
         (
             status,
-            answer.body.clone(),
-            telling(&answer).into_iter().cloned().collect::<Vec<_>>(),
+            response.body.clone(),
+            content_headers(&response)
+                .into_iter()
+                .cloned()
+                .collect::<Vec<_>>(),
         )
     };
     assert_eq!(lines(&node.endpoint), lines(&etcd.endpoint));
@@ -846,16 +884,16 @@ fn the_real_etcd_answers_the_same() {
     let large = json!({"key": a, "value": base64(vec![7; 100_000])}).to_string();
     let fields = |endpoint: &str| {
         assert_eq!(post(endpoint, "/v3/kv/put", &large).status, 200);
-        let answer = post(endpoint, "/v3/maintenance/snapshot", "{}");
+        let response = post(endpoint, "/v3/maintenance/snapshot", "{}");
         let mut lines = BTreeSet::new();
-        for line in answer.body.lines() {
+        for line in response.body.lines() {
             let line: Value = serde_json::from_str(line).unwrap();
             let fields = line["result"].as_object().unwrap();
             let names: Vec<String> = fields.keys().cloned().collect();
             lines.insert((names, fields["version"].to_string()));
         }
-        let headers: Vec<_> = telling(&answer).into_iter().cloned().collect();
-        (answer.status, headers, lines)
+        let headers: Vec<_> = content_headers(&response).into_iter().cloned().collect();
+        (response.status, headers, lines)
     };
     assert_eq!(fields(&node.endpoint), fields(&etcd.endpoint));
 }

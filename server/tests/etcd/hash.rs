@@ -1,4 +1,4 @@
-//! `HashKV` returns etcd's hashes: the same random commands go to the real etcd and to the real binary.
+//! `HashKV` returns the same hashes as etcd when both servers get the same random commands.
 
 use std::path::Path;
 use std::process::Command;
@@ -14,7 +14,7 @@ use holdfast_testkit::real::{Etcd, peer_url};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-/// Random commands of the comparison.
+/// Number of random commands.
 const STEPS: usize = 1_500;
 
 /// Starts the real etcd, and connects to it.
@@ -26,9 +26,9 @@ async fn etcd_on(data_dir: &Path) -> (Etcd, Client) {
     (etcd, client)
 }
 
-/// What both servers must agree on.
+/// The part of a response that must match.
 #[derive(Debug, PartialEq)]
-enum Seen {
+enum Outcome {
     Revision(i64),
     Hash {
         hash: u32,
@@ -39,7 +39,7 @@ enum Seen {
     Error(String),
 }
 
-/// A random change; a key is written once at most in each transaction.
+/// A random operation. A transaction writes each key at most once.
 #[derive(Clone)]
 enum Step {
     Put(PutRequest),
@@ -53,21 +53,21 @@ fn key(number: u32) -> bytes::Bytes {
     format!("key/{number:02}").into()
 }
 
-fn random_put(random: &mut StdRng, number: u32) -> PutRequest {
+fn random_put(rng: &mut StdRng, number: u32) -> PutRequest {
     let len = *[0, 1, 20, 127, 128, 300, 20_000]
-        .get(random.random_range(0..7))
+        .get(rng.random_range(0..7))
         .unwrap();
     PutRequest {
         key: key(number),
-        value: vec![random.random(); len].into(),
+        value: vec![rng.random(); len].into(),
         ..Default::default()
     }
 }
 
-fn random_delete(random: &mut StdRng, from: u32) -> DeleteRangeRequest {
-    let range_end = match random.random_range(0..8) {
+fn random_delete(rng: &mut StdRng, from: u32) -> DeleteRangeRequest {
+    let range_end = match rng.random_range(0..8) {
         0 => vec![0].into(),
-        1 => key(from + random.random_range(1..6)),
+        1 => key(from + rng.random_range(1..6)),
         _ => bytes::Bytes::new(),
     };
     DeleteRangeRequest {
@@ -77,21 +77,21 @@ fn random_delete(random: &mut StdRng, from: u32) -> DeleteRangeRequest {
     }
 }
 
-fn random_step(random: &mut StdRng, (compacted, current): (i64, i64)) -> Step {
-    match random.random_range(0..100) {
+fn random_step(rng: &mut StdRng, (compacted, current): (i64, i64)) -> Step {
+    match rng.random_range(0..100) {
         0..35 => {
-            let number = random.random_range(0..20);
-            Step::Put(random_put(random, number))
+            let number = rng.random_range(0..20);
+            Step::Put(random_put(rng, number))
         }
         35..50 => {
-            let from = random.random_range(0..20);
-            Step::Delete(random_delete(random, from))
+            let from = rng.random_range(0..20);
+            Step::Delete(random_delete(rng, from))
         }
         50..65 => {
             let mut success = Vec::new();
             for number in 0..20 {
-                let request = match random.random_range(0..12) {
-                    0 => Request::RequestPut(random_put(random, number)),
+                let request = match rng.random_range(0..12) {
+                    0 => Request::RequestPut(random_put(rng, number)),
                     1 => Request::RequestDeleteRange(DeleteRangeRequest {
                         key: key(number),
                         ..Default::default()
@@ -107,33 +107,33 @@ fn random_step(random: &mut StdRng, (compacted, current): (i64, i64)) -> Step {
                 ..Default::default()
             })
         }
-        65..70 => Step::Compact(random.random_range(compacted.max(0)..=current + 1)),
-        _ => Step::Hash(match random.random_range(0..6) {
+        65..70 => Step::Compact(rng.random_range(compacted.max(0)..=current + 1)),
+        _ => Step::Hash(match rng.random_range(0..6) {
             0 => 0,
-            1 => -random.random_range(1..9),
-            2 => current + random.random_range(0..2),
-            _ => random.random_range(compacted.max(1) - 1..=current),
+            1 => -rng.random_range(1..9),
+            2 => current + rng.random_range(0..2),
+            _ => rng.random_range(compacted.max(1) - 1..=current),
         }),
     }
 }
 
-async fn take(client: &Client, step: &Step) -> Seen {
-    let seen = match step.clone() {
+async fn execute(client: &Client, step: &Step) -> Outcome {
+    let result = match step.clone() {
         Step::Put(request) => client
             .kv()
             .put(request)
             .await
-            .map(|answer| answer.into_inner().header),
+            .map(|response| response.into_inner().header),
         Step::Delete(request) => client
             .kv()
             .delete_range(request)
             .await
-            .map(|answer| answer.into_inner().header),
+            .map(|response| response.into_inner().header),
         Step::Txn(request) => client
             .kv()
             .txn(request)
             .await
-            .map(|answer| answer.into_inner().header),
+            .map(|response| response.into_inner().header),
         Step::Compact(revision) => {
             let request = CompactionRequest {
                 revision,
@@ -143,73 +143,73 @@ async fn take(client: &Client, step: &Step) -> Seen {
                 .kv()
                 .compact(request)
                 .await
-                .map(|answer| answer.into_inner().header)
+                .map(|response| response.into_inner().header)
         }
         Step::Hash(revision) => match client
             .maintenance()
             .hash_kv(HashKvRequest { revision })
             .await
         {
-            Ok(answer) => {
-                let answer = answer.into_inner();
-                return Seen::Hash {
-                    hash: answer.hash,
-                    compact_revision: answer.compact_revision,
-                    hash_revision: answer.hash_revision,
-                    revision: answer.header.unwrap().revision,
+            Ok(response) => {
+                let response = response.into_inner();
+                return Outcome::Hash {
+                    hash: response.hash,
+                    compact_revision: response.compact_revision,
+                    hash_revision: response.hash_revision,
+                    revision: response.header.unwrap().revision,
                 };
             }
             Err(status) => Err(status),
         },
     };
-    match seen {
-        Ok(header) => Seen::Revision(header.unwrap().revision),
-        Err(status) => Seen::Error(format!("{:?} {}", status.code(), status.message())),
+    match result {
+        Ok(header) => Outcome::Revision(header.unwrap().revision),
+        Err(status) => Outcome::Error(format!("{:?} {}", status.code(), status.message())),
     }
 }
 
 #[tokio::test]
 async fn hash_kv_is_the_same_as_in_etcd_after_random_commands() {
     let seed = holdfast_testkit::seed();
-    let mut random = StdRng::seed_from_u64(seed);
-    let folder = tempfile::tempdir().unwrap();
-    let node = Node::start(&folder.path().join("holdfast"));
+    let mut rng = StdRng::seed_from_u64(seed);
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(&dir.path().join("holdfast"));
     let ours = holdfast_client::raw::connect(node.endpoint.clone())
         .await
         .unwrap();
-    let (etcd, theirs) = etcd_on(&folder.path().join("etcd")).await;
+    let (etcd, theirs) = etcd_on(&dir.path().join("etcd")).await;
 
-    // Each compaction of etcd stores a hash of its revision, computed as of the compaction before. etcd answers with it
-    // until a restart, even when the revision is compacted. So these revisions are compared after a restart.
-    let mut remembered = Vec::new();
+    // On each compaction, etcd caches a hash of that revision, computed as of the previous compaction. It returns that
+    // hash until it restarts, even once the revision is compacted. So these revisions are compared after a restart.
+    let mut cached = Vec::new();
     let (mut compacted, mut current) = (-1, 1);
     let mut hashes = 0;
     for number in 0..STEPS {
-        let step = random_step(&mut random, (compacted, current));
+        let step = random_step(&mut rng, (compacted, current));
         if let Step::Hash(revision) = step
-            && remembered.contains(&revision)
+            && cached.contains(&revision)
         {
             continue;
         }
-        let (our, their) = (take(&ours, &step).await, take(&theirs, &step).await);
+        let (our, their) = (execute(&ours, &step).await, execute(&theirs, &step).await);
         assert_eq!(our, their, "step {number}, SEED={seed}");
         match (step, our) {
-            (Step::Compact(revision), Seen::Revision(_)) => {
+            (Step::Compact(revision), Outcome::Revision(_)) => {
                 compacted = revision;
-                remembered.push(revision);
+                cached.push(revision);
             }
-            (_, Seen::Revision(revision)) => current = revision,
-            (_, Seen::Hash { .. }) => hashes += 1,
-            (_, Seen::Error(_)) => {}
+            (_, Outcome::Revision(revision)) => current = revision,
+            (_, Outcome::Hash { .. }) => hashes += 1,
+            (_, Outcome::Error(_)) => {}
         }
     }
     assert!(hashes > STEPS / 10, "{hashes} hashes were compared");
 
     drop(etcd);
-    let (_etcd, theirs) = etcd_on(&folder.path().join("etcd")).await;
+    let (_etcd, theirs) = etcd_on(&dir.path().join("etcd")).await;
     for revision in compacted.max(1) - 1..=current + 1 {
         let step = Step::Hash(revision);
-        let (our, their) = (take(&ours, &step).await, take(&theirs, &step).await);
+        let (our, their) = (execute(&ours, &step).await, execute(&theirs, &step).await);
         assert_eq!(
             our, their,
             "revision {revision} after a restart, SEED={seed}"
@@ -218,13 +218,13 @@ async fn hash_kv_is_the_same_as_in_etcd_after_random_commands() {
 }
 
 #[tokio::test]
-async fn a_store_without_live_keys_hashes_as_etcds_does() {
-    let folder = tempfile::tempdir().unwrap();
-    let node = Node::start(&folder.path().join("holdfast"));
+async fn hash_without_live_keys_matches_etcd() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(&dir.path().join("holdfast"));
     let ours = holdfast_client::raw::connect(node.endpoint.clone())
         .await
         .unwrap();
-    let (_etcd, theirs) = etcd_on(&folder.path().join("etcd")).await;
+    let (_etcd, theirs) = etcd_on(&dir.path().join("etcd")).await;
     let put = |number| {
         Step::Put(PutRequest {
             key: key(number),
@@ -240,12 +240,12 @@ async fn a_store_without_live_keys_hashes_as_etcds_does() {
         })
     };
     let steps = [
-        // First nothing at all, then revisions 2, 3 and 4: a key, another key, and the first key's tombstone.
+        // Start empty. Revisions 2, 3 and 4 are a key, another key, and the first key's tombstone.
         put(1),
         put(2),
         delete(1, b""),
         Step::Compact(4),
-        // 5: the other key's tombstone, so that a compaction has kept a version of it, but no key is live.
+        // Revision 5 is the other key's tombstone. The compaction has kept a version of it, but no key is live.
         delete(2, b""),
         put(3),
         delete(0, b"\0"),
@@ -253,17 +253,17 @@ async fn a_store_without_live_keys_hashes_as_etcds_does() {
     ];
     for (number, step) in steps.iter().enumerate() {
         for revision in 0..9 {
-            // At these revisions, etcd answers with what it remembers from its compactions.
+            // At these revisions, etcd returns the hashes that it cached during compaction.
             if revision == 4 || revision == 6 {
                 continue;
             }
             let step = Step::Hash(revision);
-            let (our, their) = (take(&ours, &step).await, take(&theirs, &step).await);
+            let (our, their) = (execute(&ours, &step).await, execute(&theirs, &step).await);
             assert_eq!(our, their, "before step {number}, revision {revision}");
         }
         assert_eq!(
-            take(&ours, step).await,
-            take(&theirs, step).await,
+            execute(&ours, step).await,
+            execute(&theirs, step).await,
             "step {number}"
         );
     }
@@ -271,14 +271,14 @@ async fn a_store_without_live_keys_hashes_as_etcds_does() {
 
 #[tokio::test]
 async fn the_hash_changes_with_the_data_and_etcdctl_prints_the_kv_hash() {
-    let folder = tempfile::tempdir().unwrap();
-    let node = Node::start(&folder.path().join("data"));
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(&dir.path().join("data"));
     let client = holdfast_client::raw::connect(node.endpoint.clone())
         .await
         .unwrap();
     let hash = async || {
-        let answer = client.maintenance().hash(HashRequest {}).await.unwrap();
-        answer.into_inner().hash
+        let response = client.maintenance().hash(HashRequest {}).await.unwrap();
+        response.into_inner().hash
     };
     let empty = hash().await;
     assert_eq!(hash().await, empty);
@@ -286,11 +286,11 @@ async fn the_hash_changes_with_the_data_and_etcdctl_prints_the_kv_hash() {
     assert_ne!(hash().await, empty);
 
     let request = HashKvRequest { revision: 0 };
-    let answer = client.maintenance().hash_kv(request).await.unwrap();
+    let response = client.maintenance().hash_kv(request).await.unwrap();
     let output = Command::new(holdfast_testkit::etcdctl())
         .args(["--endpoints", &node.endpoint, "endpoint", "hashkv"])
         .output()
         .unwrap();
-    let expected = format!("{}, {}, 2\n", node.endpoint, answer.into_inner().hash);
+    let expected = format!("{}, {}, 2\n", node.endpoint, response.into_inner().hash);
     assert_eq!(String::from_utf8_lossy(&output.stdout), expected);
 }

@@ -1,4 +1,4 @@
-//! The rules of etcd's KV service as a client meets them on the wire.
+//! The semantics of etcd's KV service over gRPC.
 
 use holdfast_client::{Client, Keys, ListOptions};
 use holdfast_proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -14,14 +14,14 @@ use holdfast_testkit::Node;
 use prost::Message;
 use tonic::{Code, Status};
 
-/// A fresh node and a client of it; the folder is deleted when it is dropped.
+/// Starts a fresh node and connects to it. Dropping the directory deletes the data.
 async fn start() -> (tempfile::TempDir, Node, Client) {
-    let folder = tempfile::tempdir().expect("a folder");
-    let node = Node::start(&folder.path().join("data"));
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let node = Node::start(&dir.path().join("data"));
     let client = holdfast_client::raw::connect(node.endpoint.clone())
         .await
-        .expect("the node serves");
-    (folder, node, client)
+        .expect("the node should accept connections");
+    (dir, node, client)
 }
 
 fn put(key: &str, value: &str) -> PutRequest {
@@ -54,7 +54,7 @@ fn assert_status<T: std::fmt::Debug>(result: Result<T, Status>, code: Code, text
 
 #[tokio::test]
 async fn bad_requests_get_the_errors_of_etcd_and_do_not_stop_the_node() {
-    let (_folder, _node, client) = start().await;
+    let (_dir, _node, client) = start().await;
     let mut kv = client.kv();
     let no_key = "etcdserver: key is not provided";
     assert_status(
@@ -142,13 +142,13 @@ async fn bad_requests_get_the_errors_of_etcd_and_do_not_stop_the_node() {
     assert_eq!(
         alive.header.unwrap().revision,
         2,
-        "nothing of all that was written"
+        "no invalid request should have been applied"
     );
 }
 
 #[tokio::test]
-async fn a_put_is_refused_above_the_request_limit_and_above_the_message_limit() {
-    let (_folder, _node, client) = start().await;
+async fn a_put_is_rejected_above_the_request_limit_and_above_the_message_limit() {
+    let (_dir, _node, client) = start().await;
     let mut kv = client.kv();
     let fits = PutRequest {
         value: vec![b'x'; 1_572_864 - 128].into(),
@@ -190,7 +190,7 @@ async fn a_put_is_refused_above_the_request_limit_and_above_the_message_limit() 
 
 #[tokio::test]
 async fn headers_name_cluster_and_member_and_the_newest_revision() {
-    let (_folder, _node, client) = start().await;
+    let (_dir, _node, client) = start().await;
     let mut kv = client.kv();
     kv.put(put("a", "1")).await.unwrap();
     let written = kv
@@ -205,18 +205,18 @@ async fn headers_name_cluster_and_member_and_the_newest_revision() {
         revision: 2,
         ..prefix("a")
     };
-    let answer = kv.range(old).await.unwrap().into_inner();
+    let response = kv.range(old).await.unwrap().into_inner();
     assert_eq!(
-        answer.header,
+        response.header,
         Some(written),
-        "also when an older revision was asked for"
+        "the header has the latest revision even for a historical read"
     );
-    assert_eq!(&answer.kvs[0].value[..], b"1");
+    assert_eq!(&response.kvs[0].value[..], b"1");
 }
 
 #[tokio::test]
 async fn count_ignores_the_limit_and_more_shows_that_keys_are_left() {
-    let (_folder, _node, client) = start().await;
+    let (_dir, _node, client) = start().await;
     for number in 0..10 {
         client.put(format!("k{number}"), "v").await.unwrap();
     }
@@ -254,8 +254,8 @@ async fn count_ignores_the_limit_and_more_shows_that_keys_are_left() {
 }
 
 #[tokio::test]
-async fn a_range_stream_merges_to_the_unary_answer() {
-    let (_folder, _node, client) = start().await;
+async fn range_stream_merges_to_the_unary_response() {
+    let (_dir, _node, client) = start().await;
     let value = "v".repeat(2000);
     for number in 0..1200 {
         client
@@ -270,19 +270,22 @@ async fn a_range_stream_merges_to_the_unary_answer() {
             ..prefix("k")
         };
         let unary = kv.range(request.clone()).await.unwrap().into_inner();
-        let mut pieces = kv.range_stream(request).await.unwrap().into_inner();
+        let mut chunks = kv.range_stream(request).await.unwrap().into_inner();
         let mut merged = RangeStreamResponse::default();
         let mut headers = 0;
-        while let Some(piece) = pieces.message().await.unwrap() {
-            let response = piece.range_response.as_ref().unwrap();
+        while let Some(chunk) = chunks.message().await.unwrap() {
+            let response = chunk.range_response.as_ref().unwrap();
             let is_bare = response.header.is_none() && !response.more && response.count == 0;
             headers += usize::from(!is_bare);
-            merged.merge(&piece.encode_to_vec()[..]).unwrap();
+            merged.merge(&chunk.encode_to_vec()[..]).unwrap();
         }
-        assert_eq!(headers, 1, "header, more and count are on one piece");
+        assert_eq!(
+            headers, 1,
+            "header, more and count are in exactly one chunk"
+        );
         assert_eq!(merged.range_response, Some(unary), "limit {limit}");
     }
-    // A sort target without an order sorts as in a unary range. The answer is then one piece.
+    // A sort target without an order sorts as in a unary range, and the response is a single chunk.
     for (limit, sort_target) in [(0, 3), (700, 3), (0, 4)] {
         let request = RangeRequest {
             limit,
@@ -290,12 +293,12 @@ async fn a_range_stream_merges_to_the_unary_answer() {
             ..prefix("k0")
         };
         let unary = kv.range(request.clone()).await.unwrap().into_inner();
-        let mut pieces = kv.range_stream(request).await.unwrap().into_inner();
-        let piece = pieces.message().await.unwrap().unwrap();
-        assert_eq!(piece.range_response, Some(unary), "limit {limit}");
-        assert_eq!(pieces.message().await.unwrap(), None);
+        let mut chunks = kv.range_stream(request).await.unwrap().into_inner();
+        let chunk = chunks.message().await.unwrap().unwrap();
+        assert_eq!(chunk.range_response, Some(unary), "limit {limit}");
+        assert_eq!(chunks.message().await.unwrap(), None);
     }
-    // A stream is always in ascending order of keys; it refuses any other order.
+    // A stream is always in ascending key order, and rejects any other order.
     let sorted = RangeRequest {
         sort_order: 2,
         ..prefix("k")
@@ -309,20 +312,20 @@ async fn a_range_stream_merges_to_the_unary_answer() {
 
 #[tokio::test]
 async fn a_range_stream_shows_one_revision_despite_later_writes() {
-    let (_folder, _node, client) = start().await;
+    let (_dir, _node, client) = start().await;
     for number in 0..300 {
         client
             .put(format!("k{number:04}"), "v".repeat(100_000))
             .await
             .unwrap();
     }
-    let mut pieces = client
+    let mut chunks = client
         .kv()
         .range_stream(prefix("k"))
         .await
         .unwrap()
         .into_inner();
-    let first = pieces
+    let first = chunks
         .message()
         .await
         .unwrap()
@@ -333,8 +336,8 @@ async fn a_range_stream_shows_one_revision_despite_later_writes() {
     client.put("k9999", "late").await.unwrap();
     client.delete("k0299").await.unwrap();
     let mut last = first;
-    while let Some(piece) = pieces.message().await.unwrap() {
-        last = piece.range_response.unwrap();
+    while let Some(chunk) = chunks.message().await.unwrap() {
+        last = chunk.range_response.unwrap();
         keys += last.kvs.len();
     }
     assert_eq!(
@@ -345,7 +348,7 @@ async fn a_range_stream_shows_one_revision_despite_later_writes() {
 
 #[tokio::test]
 async fn the_compacted_revision_is_readable_and_the_one_before_is_not() {
-    let (_folder, _node, client) = start().await;
+    let (_dir, _node, client) = start().await;
     for value in ["1", "2", "3"] {
         client.put("a", value).await.unwrap();
     }
@@ -358,7 +361,7 @@ async fn the_compacted_revision_is_readable_and_the_one_before_is_not() {
         &client.list_with("a", at(3)).await.unwrap().kvs[0].value[..],
         b"2"
     );
-    let gone = "etcdserver: mvcc: required revision has been compacted";
+    let compacted = "etcdserver: mvcc: required revision has been compacted";
     let mut kv = client.kv();
     assert_status(
         kv.range(RangeRequest {
@@ -367,7 +370,7 @@ async fn the_compacted_revision_is_readable_and_the_one_before_is_not() {
         })
         .await,
         Code::OutOfRange,
-        gone,
+        compacted,
     );
     assert_status(
         kv.range_stream(RangeRequest {
@@ -376,7 +379,7 @@ async fn the_compacted_revision_is_readable_and_the_one_before_is_not() {
         })
         .await,
         Code::OutOfRange,
-        gone,
+        compacted,
     );
     assert_status(
         kv.compact(CompactionRequest {
@@ -385,13 +388,13 @@ async fn the_compacted_revision_is_readable_and_the_one_before_is_not() {
         })
         .await,
         Code::OutOfRange,
-        gone,
+        compacted,
     );
 }
 
 #[tokio::test]
 async fn a_read_only_transaction_adds_no_entry_to_the_log() {
-    let (_folder, _node, client) = start().await;
+    let (_dir, _node, client) = start().await;
     client.put("a", "1").await.unwrap();
     let reads = |value: &'static str, is_serializable: bool| TxnRequest {
         compare: vec![Compare {
@@ -410,16 +413,16 @@ async fn a_read_only_transaction_adds_no_entry_to_the_log() {
     let index = async || client.status().await.unwrap().raft_index;
     let before = index().await;
     for is_serializable in [false, true] {
-        let answer = client
+        let response = client
             .kv()
             .txn(reads("1", is_serializable))
             .await
             .unwrap()
             .into_inner();
-        assert!(answer.succeeded);
-        assert_eq!(answer.header.unwrap().revision, 2);
-        let Some(Response::ResponseRange(range)) = &answer.responses[0].response else {
-            panic!("{:?}", answer.responses);
+        assert!(response.succeeded);
+        assert_eq!(response.header.unwrap().revision, 2);
+        let Some(Response::ResponseRange(range)) = &response.responses[0].response else {
+            panic!("{:?}", response.responses);
         };
         assert_eq!((&range.kvs[0].value[..], range.count), (&b"1"[..], 1));
         assert_eq!(range.header.as_ref().unwrap().revision, 2);
@@ -436,7 +439,7 @@ async fn a_read_only_transaction_adds_no_entry_to_the_log() {
 
 #[tokio::test]
 async fn status_members_alarms_and_health_describe_a_working_node() {
-    let (_folder, node, client) = start().await;
+    let (_dir, node, client) = start().await;
     let revision = client.put("a", "1").await.unwrap();
     let status = client
         .maintenance()
@@ -450,10 +453,13 @@ async fn status_members_alarms_and_health_describe_a_working_node() {
         (revision, header.member_id)
     );
     assert_eq!(status.version, "3.7.1");
-    let (storage, own) = status.storage_version.split_once('+').unwrap();
-    // A member that is alone agrees with itself from its first write on.
+    let (storage, build_metadata) = status.storage_version.split_once('+').unwrap();
+    // A single member raises the cluster's feature level with its first write.
     let level = format!(".level-{}", holdfast_state::FEATURE_LEVEL);
-    assert!(storage == "3.7.0" && own.ends_with(&level), "{own}");
+    assert!(
+        storage == "3.7.0" && build_metadata.ends_with(&level),
+        "{build_metadata}"
+    );
     assert!(status.db_size > 0 && status.db_size_in_use <= status.db_size);
     assert!(status.raft_index >= status.raft_applied_index && status.raft_applied_index > 0);
     assert_eq!(status.db_size_quota, 2 << 30);
@@ -498,7 +504,7 @@ async fn status_members_alarms_and_health_describe_a_working_node() {
 
 #[tokio::test]
 async fn a_health_watch_reports_that_the_server_stops() {
-    let (_folder, node, client) = start().await;
+    let (_dir, node, client) = start().await;
     let mut health = holdfast_proto::health::health_client::HealthClient::new(client.channel());
     let mut changes = health
         .watch(HealthCheckRequest::default())
@@ -524,7 +530,7 @@ async fn a_health_watch_reports_that_the_server_stops() {
 
 #[tokio::test]
 async fn metadata_is_checked_before_the_request() {
-    let (_folder, _node, client) = start().await;
+    let (_dir, _node, client) = start().await;
     let mut request = tonic::Request::new(prefix("a"));
     request
         .metadata_mut()

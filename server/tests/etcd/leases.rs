@@ -1,4 +1,4 @@
-//! Leases, locks and elections on one node: when leases end, and that `etcdctl` and the gateway act as with etcd.
+//! Leases, locks and elections on a single node: expiry, and parity with etcd through `etcdctl` and the gateway.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
@@ -10,15 +10,15 @@ use holdfast_testkit::{Node, etcdctl, eventually};
 use serde_json::{Value, json};
 
 fn start() -> (tempfile::TempDir, Node) {
-    let folder = tempfile::tempdir().unwrap();
-    let node = Node::start(&folder.path().join("data"));
-    (folder, node)
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(&dir.path().join("data"));
+    (dir, node)
 }
 
 fn call(endpoint: &str, path: &str, request: &Value) -> Value {
-    let answer = post(endpoint, &format!("/v3/{path}"), &request.to_string());
-    assert_eq!(answer.status, 200, "{path} {request}: {answer:?}");
-    serde_json::from_str(&answer.body).unwrap()
+    let response = post(endpoint, &format!("/v3/{path}"), &request.to_string());
+    assert_eq!(response.status, 200, "{path} {request}: {response:?}");
+    serde_json::from_str(&response.body).unwrap()
 }
 
 fn base64(text: &str) -> String {
@@ -40,16 +40,16 @@ fn exists(endpoint: &str, key: &str) -> bool {
     call(endpoint, "kv/range", &json!({"key": base64(key)}))["count"] == "1"
 }
 
-/// Seconds that are left; -1 if there is no such lease.
-fn left(endpoint: &str, id: i64) -> i64 {
-    let answer = call(endpoint, "lease/timetolive", &json!({"ID": id}));
-    let ttl = answer["TTL"].as_str().unwrap_or("0");
+/// Returns the remaining TTL in seconds, or -1 if the lease does not exist.
+fn remaining_ttl(endpoint: &str, id: i64) -> i64 {
+    let response = call(endpoint, "lease/timetolive", &json!({"ID": id}));
+    let ttl = response["TTL"].as_str().unwrap_or("0");
     ttl.parse().unwrap()
 }
 
-fn kept_alive(endpoint: &str, id: i64) -> String {
-    let answer = call(endpoint, "lease/keepalive", &json!({"ID": id}));
-    answer["result"]["TTL"].as_str().unwrap_or("0").to_owned()
+fn keep_alive(endpoint: &str, id: i64) -> String {
+    let response = call(endpoint, "lease/keepalive", &json!({"ID": id}));
+    response["result"]["TTL"].as_str().unwrap_or("0").to_owned()
 }
 
 fn run(endpoint: &str, arguments: &[&str]) -> (Option<i32>, String) {
@@ -58,11 +58,11 @@ fn run(endpoint: &str, arguments: &[&str]) -> (Option<i32>, String) {
         .args(arguments)
         .output()
         .unwrap();
-    let complaint = String::from_utf8_lossy(&output.stderr);
-    let complaint = complaint.lines().filter(|line| !line.starts_with('{'));
-    let said = String::from_utf8_lossy(&output.stdout).into_owned()
-        + &complaint.collect::<Vec<_>>().join("\n");
-    (output.status.code(), said.replace(endpoint, "ADDRESS"))
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let stderr = stderr.lines().filter(|line| !line.starts_with('{'));
+    let printed = String::from_utf8_lossy(&output.stdout).into_owned()
+        + &stderr.collect::<Vec<_>>().join("\n");
+    (output.status.code(), printed.replace(endpoint, "ADDRESS"))
 }
 
 /// A command that runs until it is dropped.
@@ -106,7 +106,7 @@ impl Drop for Running {
 
 #[test]
 fn an_expired_lease_deletes_its_keys() {
-    let (_folder, node) = start();
+    let (_dir, node) = start();
     let endpoint = &node.endpoint;
     let granted = Instant::now();
     grant(endpoint, 7, 2);
@@ -114,19 +114,19 @@ fn an_expired_lease_deletes_its_keys() {
     put(endpoint, "b", 7);
     put(endpoint, "a", 7);
     put(endpoint, "c", 8);
-    assert!(left(endpoint, 7) <= 2);
+    assert!(remaining_ttl(endpoint, 7) <= 2);
     eventually("the lease to expire", || !exists(endpoint, "a"));
     assert!(
         granted.elapsed() >= Duration::from_secs(2),
-        "it ended early"
+        "the lease expired early"
     );
     assert!(!exists(endpoint, "b") && exists(endpoint, "c"));
-    // Three puts, and one revision for the end of both keys.
+    // Three puts, and one revision for deleting both keys.
     let status = call(endpoint, "maintenance/status", &json!({}));
     assert_eq!(status["header"]["revision"], "5");
-    assert_eq!(left(endpoint, 7), -1);
-    assert_eq!(kept_alive(endpoint, 7), "0");
-    assert_eq!(kept_alive(endpoint, 8), "1000");
+    assert_eq!(remaining_ttl(endpoint, 7), -1);
+    assert_eq!(keep_alive(endpoint, 7), "0");
+    assert_eq!(keep_alive(endpoint, 8), "1000");
     let metrics = http::get(endpoint, "/metrics").body;
     for (name, count) in [
         ("etcd_debugging_lease_granted_total", 2),
@@ -140,14 +140,14 @@ fn an_expired_lease_deletes_its_keys() {
 }
 
 #[test]
-fn a_lease_lives_while_it_is_kept_alive_and_ends_when_it_is_revoked() {
-    let (_folder, node) = start();
+fn lease_lives_while_kept_alive_until_it_is_revoked() {
+    let (_dir, node) = start();
     let endpoint = &node.endpoint;
     grant(endpoint, 0x1f, 5);
     put(endpoint, "a", 0x1f);
-    let mut keeping = Running::start(endpoint, &["lease", "keep-alive", "1f"]);
+    let mut keep_alive_command = Running::start(endpoint, &["lease", "keep-alive", "1f"]);
     assert_eq!(
-        keeping.line(),
+        keep_alive_command.line(),
         "lease 000000000000001f keepalived with TTL(5)"
     );
     let until = Instant::now() + Duration::from_secs(9);
@@ -155,32 +155,32 @@ fn a_lease_lives_while_it_is_kept_alive_and_ends_when_it_is_revoked() {
         assert!(exists(endpoint, "a"));
         std::thread::sleep(Duration::from_millis(100));
     }
-    drop(keeping);
-    let (code, said) = run(endpoint, &["lease", "revoke", "1f"]);
+    drop(keep_alive_command);
+    let (code, printed) = run(endpoint, &["lease", "revoke", "1f"]);
     assert_eq!(
-        (code, said.as_str()),
+        (code, printed.as_str()),
         (Some(0), "lease 000000000000001f revoked\n")
     );
     assert!(!exists(endpoint, "a"));
 }
 
 #[test]
-fn leases_outlive_a_restart() {
-    let (folder, node) = start();
+fn leases_survive_a_restart() {
+    let (dir, node) = start();
     grant(&node.endpoint, 7, 1_000);
     put(&node.endpoint, "a", 7);
     grant(&node.endpoint, 8, 2);
     put(&node.endpoint, "b", 8);
     node.kill();
-    let node = Node::start(&folder.path().join("data"));
+    let node = Node::start(&dir.path().join("data"));
     let endpoint = &node.endpoint;
-    let answer = call(
+    let response = call(
         endpoint,
         "lease/timetolive",
         &json!({"ID": 7, "keys": true}),
     );
     assert_eq!(
-        (&answer["grantedTTL"], &answer["keys"]),
+        (&response["grantedTTL"], &response["keys"]),
         (&json!("1000"), &json!([base64("a")]))
     );
     eventually("the lease to expire", || !exists(endpoint, "b"));
@@ -190,7 +190,7 @@ fn leases_outlive_a_restart() {
 #[test]
 fn commands_on_leases_and_locks_print_the_same() {
     real::check_version();
-    let (_folder, node) = start();
+    let (_dir, node) = start();
     let etcd = Etcd::start();
     for endpoint in [&node.endpoint, &etcd.endpoint] {
         grant(endpoint, 0x1f, 1_000);
@@ -216,9 +216,9 @@ fn commands_on_leases_and_locks_print_the_same() {
         &["lock", "l", "false"],
         &["get", "--prefix", "l"],
     ];
-    let normal = |said: (Option<i32>, String)| {
-        // Remove the ids of cluster and member, and the term.
-        let text = said.1.lines().map(|line| {
+    let normalize = |printed: (Option<i32>, String)| {
+        // Remove the cluster ID, member ID and term.
+        let text = printed.1.lines().map(|line| {
             let is_header = ["\"ClusterID\"", "\"MemberID\"", "\"RaftTerm\""]
                 .iter()
                 .any(|name| line.starts_with(name));
@@ -238,18 +238,21 @@ fn commands_on_leases_and_locks_print_the_same() {
                 _ => line.to_owned(),
             }
         });
-        (said.0, text.collect::<Vec<_>>())
+        (printed.0, text.collect::<Vec<_>>())
     };
     for command in commands {
-        let ours = normal(run(&node.endpoint, command));
-        let theirs = normal(run(&etcd.endpoint, command));
-        assert_eq!(ours, theirs, "etcdctl {command:?}; Holdfast is left");
+        let ours = normalize(run(&node.endpoint, command));
+        let theirs = normalize(run(&etcd.endpoint, command));
+        assert_eq!(
+            ours, theirs,
+            "etcdctl {command:?}; left: Holdfast, right: etcd"
+        );
     }
 }
 
 #[test]
 fn etcdctl_elects_and_observes() {
-    let (_folder, node) = start();
+    let (_dir, node) = start();
     let endpoint = &node.endpoint;
     let mut observer = Running::start(endpoint, &["elect", "-l", "e"]);
     let mut first = Running::start(endpoint, &["elect", "e", "one"]);
@@ -266,8 +269,8 @@ fn etcdctl_elects_and_observes() {
 }
 
 #[test]
-fn a_lock_has_one_holder_and_a_client_that_gives_up_leaves_no_key() {
-    let (_folder, node) = start();
+fn lock_is_exclusive_and_a_timed_out_waiter_leaves_no_key() {
+    let (_dir, node) = start();
     let endpoint = node.endpoint.clone();
     for id in 1..=3 {
         grant(&endpoint, id, 1_000);
@@ -280,29 +283,29 @@ fn a_lock_has_one_holder_and_a_client_that_gives_up_leaves_no_key() {
     };
     let first = lock(1).join().unwrap();
     assert_eq!(first["key"], base64("l/1"));
-    // This client gives up before its turn.
+    // This client times out before it gets the lock.
     let request = json!({"name": name, "lease": 2}).to_string();
     let timeout = [("Grpc-Timeout", "500m")];
     let late = http::call(&endpoint, "POST", "/v3/lock/lock", &timeout, &request);
     assert_eq!(late.status, 504, "{late:?}");
     let third = lock(3);
     std::thread::sleep(Duration::from_millis(700));
-    assert!(!third.is_finished(), "two hold one lock");
+    assert!(!third.is_finished(), "two clients hold the same lock");
     call(&endpoint, "lock/unlock", &json!({"key": first["key"]}));
     assert_eq!(third.join().unwrap()["key"], base64("l/3"));
     eventually("the waiter to leave", || !exists(&endpoint, "l/2"));
 }
 
 #[test]
-fn a_client_that_gives_up_a_lock_removes_no_key_that_somebody_else_has_made() {
-    let (_folder, node) = start();
+fn timed_out_lock_waiter_does_not_delete_a_key_written_by_another_client() {
+    let (_dir, node) = start();
     let endpoint = node.endpoint.clone();
     for id in 1..=3 {
         grant(&endpoint, id, 1_000);
     }
     let name = base64("l");
     call(&endpoint, "lock/lock", &json!({"name": name, "lease": 1}));
-    let give_up = |lease: i64, timeout: &'static str| {
+    let lock_with_timeout = |lease: i64, timeout: &'static str| {
         let (endpoint, name) = (endpoint.clone(), name.clone());
         std::thread::spawn(move || {
             let request = json!({"name": name, "lease": lease}).to_string();
@@ -310,23 +313,23 @@ fn a_client_that_gives_up_a_lock_removes_no_key_that_somebody_else_has_made() {
             http::call(&endpoint, "POST", "/v3/lock/lock", &timeout, &request).status
         })
     };
-    let wait_for = |key: &str, is_there: bool| {
-        eventually(key, || exists(&endpoint, key) == is_there);
+    let wait_for = |key: &str, should_exist: bool| {
+        eventually(key, || exists(&endpoint, key) == should_exist);
     };
-    let second = give_up(2, "3S");
+    let second = lock_with_timeout(2, "3S");
     wait_for("l/2", true);
     call(&endpoint, "kv/deleterange", &json!({"key": base64("l/2")}));
     put(&endpoint, "l/2", 0);
     assert_eq!(second.join().unwrap(), 504);
-    // Once this client's key is gone, the server has also cleaned up after the client before.
-    assert_eq!(give_up(3, "500m").join().unwrap(), 504);
+    // Once this client's key is gone, the server has also cleaned up after the previous client.
+    assert_eq!(lock_with_timeout(3, "500m").join().unwrap(), 504);
     wait_for("l/3", false);
     assert!(exists(&endpoint, "l/2"));
 }
 
 #[test]
 fn a_waiter_whose_lease_is_gone_does_not_get_the_lock() {
-    let (_folder, node) = start();
+    let (_dir, node) = start();
     let endpoint = node.endpoint.clone();
     for id in 1..=2 {
         grant(&endpoint, id, 1_000);
@@ -341,17 +344,17 @@ fn a_waiter_whose_lease_is_gone_does_not_get_the_lock() {
     eventually("the waiter's key", || exists(&endpoint, "l/2"));
     call(&endpoint, "lease/revoke", &json!({"ID": 2}));
     call(&endpoint, "lock/unlock", &json!({"key": first["key"]}));
-    let refused = waiting.join().unwrap();
-    assert_eq!(refused.status, 500);
+    let rejected = waiting.join().unwrap();
+    assert_eq!(rejected.status, 500);
     assert!(
-        refused.body.contains("mutex: session is expired"),
-        "{refused:?}"
+        rejected.body.contains("mutex: session is expired"),
+        "{rejected:?}"
     );
 }
 
 #[test]
 fn a_long_lock_queue_is_scanned_outside_the_connection_threads() {
-    let (_folder, node) = start();
+    let (_dir, node) = start();
     let endpoint = node.endpoint.clone();
     for first in (0..12_000).step_by(120) {
         let waiter =

@@ -1,26 +1,26 @@
-//! The store as clients of etcd see it: the answers, texts and streams must be those of the real etcd.
+//! Tests of the etcd API. Responses, error messages and streams must match the real etcd.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 mod auth;
-mod big_ranges;
 mod compaction;
 mod differential;
 mod etcdctl;
 mod etcdctl_maintenance;
 mod etcdctl_members;
-mod etcdctl_same;
-mod floods;
+mod etcdctl_parity;
 mod gateway;
 mod hash;
+mod http2_attacks;
 mod kv;
+mod large_ranges;
 mod leases;
 mod quota;
 mod slow_watchers;
 mod snapshot;
 mod tls;
-mod unread;
+mod unread_responses;
 mod wire;
 
-// The random tests allocate all the time.
+// The randomized tests allocate heavily.
 use mimalloc as _;

@@ -1,4 +1,4 @@
-//! The quota through gRPC: exceeded, alarm raised, room made, alarm cleared, and writes work again.
+//! The backend quota over gRPC: exceeding it raises an alarm, and writes resume once space is freed and it is disarmed.
 
 use holdfast_client::Client;
 use holdfast_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
@@ -14,17 +14,17 @@ const QUOTA: i64 = 24 << 20;
 const VALUE: usize = 512 << 10;
 
 async fn start(quota: i64) -> (tempfile::TempDir, Node, Client) {
-    let folder = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let quota = quota.to_string();
     let flags = ["--quota-backend-bytes", &quota];
-    let node = Node::start_with(&folder.path().join("data"), &flags);
+    let node = Node::start_with(&dir.path().join("data"), &flags);
     let client = holdfast_client::raw::connect(node.endpoint.clone())
         .await
-        .expect("the node serves");
-    (folder, node, client)
+        .expect("the node should accept connections");
+    (dir, node, client)
 }
 
-/// A put of bytes that do not compress.
+/// Returns a put with an incompressible value.
 fn put(key: &str, bytes: usize) -> PutRequest {
     let value = holdfast_testkit::noise(bytes);
     PutRequest {
@@ -40,8 +40,8 @@ async fn status(client: &Client) -> StatusResponse {
 }
 
 async fn alarms(client: &Client) -> Vec<AlarmMember> {
-    let answer = client.maintenance().alarm(AlarmRequest::default()).await;
-    answer.expect("a list").into_inner().alarms
+    let response = client.maintenance().alarm(AlarmRequest::default()).await;
+    response.expect("a list").into_inner().alarms
 }
 
 fn assert_no_space<T: std::fmt::Debug>(result: Result<T, Status>) {
@@ -55,7 +55,7 @@ fn assert_no_space<T: std::fmt::Debug>(result: Result<T, Status>) {
     );
 }
 
-/// Puts until there is no space; how many were accepted.
+/// Writes until the quota is exceeded, and returns the number of accepted puts.
 async fn fill(client: &Client, keys: &str) -> i64 {
     for count in 0..1000 {
         match client
@@ -64,13 +64,13 @@ async fn fill(client: &Client, keys: &str) -> i64 {
             .await
         {
             Ok(_) => {}
-            refused => {
-                assert_no_space(refused);
+            rejected => {
+                assert_no_space(rejected);
                 return count;
             }
         }
     }
-    panic!("the quota is not obeyed");
+    panic!("the quota is not enforced");
 }
 
 async fn disarm(client: &Client) {
@@ -80,14 +80,14 @@ async fn disarm(client: &Client) {
             member_id: alarm.member_id,
             alarm: alarm.alarm,
         };
-        let answer = client.maintenance().alarm(request).await;
-        assert_eq!(answer.expect("cleared").into_inner().alarms, [alarm]);
+        let response = client.maintenance().alarm(request).await;
+        assert_eq!(response.expect("cleared").into_inner().alarms, [alarm]);
     }
 }
 
-/// Waits until a full database has about the size of its quota. Memtables that are being flushed count until their
-/// files do, and take more room than their content.
-async fn settled(client: &Client) -> StatusResponse {
+/// Waits until a full database is about the size of its quota. Memtables count toward the size until their flush
+/// completes, and take more space than their contents.
+async fn wait_for_flush(client: &Client) -> StatusResponse {
     eventually_async("dbSize to settle", async || {
         let status = status(client).await;
         if status.db_size < QUOTA + QUOTA / 8 {
@@ -100,18 +100,18 @@ async fn settled(client: &Client) -> StatusResponse {
 }
 
 #[tokio::test]
-async fn a_full_database_refuses_puts_until_space_is_freed_and_the_alarm_is_cleared() {
-    let (folder, node, client) = start(QUOTA).await;
+async fn a_full_database_rejects_puts_until_space_is_freed_and_the_alarm_is_cleared() {
+    let (dir, node, client) = start(QUOTA).await;
     let empty = status(&client).await;
     assert_eq!(empty.db_size_quota, QUOTA);
     assert!(empty.db_size < QUOTA / 2, "{empty:?}");
     let accepted = fill(&client, "a").await;
-    let full = settled(&client).await;
+    let full = wait_for_flush(&client).await;
     eprintln!(
         "{accepted} puts of {VALUE} bytes: {} of {} bytes, {} in use",
         full.db_size, full.db_size_quota, full.db_size_in_use
     );
-    // As much as fits, and not much more.
+    // About as much as fits was accepted.
     let bytes = accepted * VALUE as i64;
     assert!((QUOTA / 2..=QUOTA).contains(&bytes), "{bytes}");
     assert!(full.db_size_in_use <= full.db_size);
@@ -121,10 +121,14 @@ async fn a_full_database_refuses_puts_until_space_is_freed_and_the_alarm_is_clea
         member_id,
         alarm: AlarmType::Nospace as i32,
     };
-    assert_eq!(alarms(&client).await, [raised], "raised by the refusal");
+    assert_eq!(
+        alarms(&client).await,
+        [raised],
+        "the rejected put should raise the alarm"
+    );
     assert_eq!(full.errors, [format!("memberID:{member_id} alarm:NOSPACE")]);
 
-    // Writes that add data are refused, however small; everything else works.
+    // Writes that add data are rejected, however small. Everything else works.
     let mut kv = client.kv();
     assert_no_space(kv.put(put("tiny", 1)).await);
     let op = |request| RequestOp {
@@ -151,22 +155,28 @@ async fn a_full_database_refuses_puts_until_space_is_freed_and_the_alarm_is_clea
     let deleted = kv.delete_range(delete).await.expect("deletes").into_inner();
     assert_eq!(deleted.deleted, 1);
 
-    // etcd's way back: compact, defragment, disarm.
+    // etcd's recovery procedure: compact, defragment, disarm.
     let revision = deleted.header.expect("a header").revision;
     let compaction = CompactionRequest {
         revision,
         physical: true,
     };
     kv.compact(compaction).await.expect("compacts");
-    let answer = client.maintenance().defragment(DefragmentRequest {}).await;
-    assert_eq!(answer.expect("defragments").into_inner().header, None);
+    let response = client.maintenance().defragment(DefragmentRequest {}).await;
+    assert_eq!(response.expect("defragments").into_inner().header, None);
     let freed = status(&client).await;
     eprintln!("after defragmentation: {}", freed.db_size);
     assert!(freed.db_size < full.db_size / 2, "{freed:?}");
     assert_no_space(kv.put(put("tiny", 1)).await);
-    assert_eq!(alarms(&client).await, [raised], "it never clears itself");
+    assert_eq!(
+        alarms(&client).await,
+        [raised],
+        "the alarm should not clear by itself"
+    );
     disarm(&client).await;
-    kv.put(put("tiny", 1)).await.expect("there is room again");
+    kv.put(put("tiny", 1))
+        .await
+        .expect("the put should fit again");
 
     // Fill the database again, and restart the node.
     fill(&client, "b").await;
@@ -174,29 +184,33 @@ async fn a_full_database_refuses_puts_until_space_is_freed_and_the_alarm_is_clea
     assert!(node.terminate().success());
     let quota = QUOTA.to_string();
     let flags = ["--quota-backend-bytes", &quota];
-    let node = Node::start_with(&folder.path().join("data"), &flags);
+    let node = Node::start_with(&dir.path().join("data"), &flags);
     let client = holdfast_client::raw::connect(node.endpoint.clone())
         .await
-        .expect("serves");
+        .expect("the node should accept connections");
     assert_eq!(alarms(&client).await, [raised]);
     assert_no_space(client.kv().put(put("tiny", 1)).await);
 
-    // A larger quota is the other way out.
+    // Raising the quota is the other way to recover.
     drop(client);
     assert!(node.terminate().success());
     let flags = ["--quota-backend-bytes", "1073741824"];
-    let node = Node::start_with(&folder.path().join("data"), &flags);
+    let node = Node::start_with(&dir.path().join("data"), &flags);
     let client = holdfast_client::raw::connect(node.endpoint.clone())
         .await
-        .expect("serves");
+        .expect("the node should accept connections");
     assert_no_space(client.kv().put(put("tiny", 1)).await);
     disarm(&client).await;
-    client.kv().put(put("tiny", 1)).await.expect("room");
+    client
+        .kv()
+        .put(put("tiny", 1))
+        .await
+        .expect("the put should fit");
 }
 
 #[tokio::test]
 async fn disarming_the_alarm_of_a_full_database_only_raises_it_again() {
-    let (_folder, _node, client) = start(QUOTA).await;
+    let (_dir, _node, client) = start(QUOTA).await;
     fill(&client, "a").await;
     disarm(&client).await;
     assert_eq!(alarms(&client).await, []);
@@ -205,8 +219,8 @@ async fn disarming_the_alarm_of_a_full_database_only_raises_it_again() {
 }
 
 #[tokio::test]
-async fn many_writers_at_once_do_not_run_past_the_quota() {
-    let (_folder, mut node, client) = start(QUOTA).await;
+async fn concurrent_writers_do_not_exceed_the_quota() {
+    let (_dir, mut node, client) = start(QUOTA).await;
     let writers = (0..16).map(|writer| {
         let client = client.clone();
         tokio::spawn(async move {
@@ -218,8 +232,8 @@ async fn many_writers_at_once_do_not_run_past_the_quota() {
                     .await;
                 match result {
                     Ok(_) => accepted += 64 << 10,
-                    refused => {
-                        assert_no_space(refused);
+                    rejected => {
+                        assert_no_space(rejected);
                         break;
                     }
                 }
@@ -233,16 +247,20 @@ async fn many_writers_at_once_do_not_run_past_the_quota() {
     }
     eprintln!("{accepted} bytes of {QUOTA} accepted");
     assert!((QUOTA / 4..=QUOTA).contains(&accepted), "{accepted}");
-    settled(&client).await;
+    wait_for_flush(&client).await;
     assert_eq!(alarms(&client).await.len(), 1);
     node.wait_for_log("the database has reached its quota");
-    let told = node.logged("the database has reached its quota");
-    assert_eq!(told.len(), 1, "once, whoever was refused: {told:#?}");
+    let lines = node.logged("the database has reached its quota");
+    assert_eq!(
+        lines.len(),
+        1,
+        "the warning should be logged once: {lines:#?}"
+    );
 }
 
 #[tokio::test]
 async fn a_negative_quota_means_no_limit() {
-    let (_folder, _node, client) = start(-1).await;
+    let (_dir, _node, client) = start(-1).await;
     for count in 0..8 {
         let put = put(&format!("a{count}"), 1 << 20);
         client.kv().put(put).await.expect("no limit");

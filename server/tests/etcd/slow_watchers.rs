@@ -1,4 +1,4 @@
-//! A thousand watchers of a real node stop reading: their queues stay bounded, others go on, and nothing is lost.
+//! A thousand watchers stop reading. Their queues stay bounded, other watchers continue, and no event is lost.
 
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ const WATCHERS: usize = 100;
 const PUTS: usize = 1_000;
 const VALUE: usize = 1_000;
 
-/// A connection that takes little of what nobody reads. The windows of our own client are so large that all events would
-/// wait in this process, and its pings could time out while the test works through them.
+/// Opens a connection with small flow control windows. Our client's windows are so large that all events would be
+/// buffered in this process, and its pings could time out while the test processes them.
 async fn connect(node: &Node) -> Channel {
     let endpoint = Endpoint::from_shared(format!("http://{}", node.endpoint)).unwrap();
     let endpoint = endpoint
@@ -35,13 +35,13 @@ async fn watch(channel: &Channel, end: String) -> Streaming<WatchResponse> {
         })),
     };
     let requests = tokio_stream::once(create).chain(tokio_stream::pending());
-    let answers = WatchClient::new(channel.clone()).watch(requests).await;
-    let mut answers = answers.unwrap().into_inner();
-    assert!(answers.message().await.unwrap().unwrap().created);
-    answers
+    let responses = WatchClient::new(channel.clone()).watch(requests).await;
+    let mut responses = responses.unwrap().into_inner();
+    assert!(responses.message().await.unwrap().unwrap().created);
+    responses
 }
 
-/// Reads until all puts were seen, each once and in order.
+/// Reads until every put has been seen, once and in order.
 async fn read_all(watch: &mut Streaming<WatchResponse>) {
     let mut next = 0;
     while next < PUTS {
@@ -59,18 +59,18 @@ async fn read_all(watch: &mut Streaming<WatchResponse>) {
 
 #[tokio::test]
 async fn a_thousand_unread_watchers_fall_behind_and_lose_no_events() {
-    let folder = tempfile::tempdir().unwrap();
-    let node = Node::start(&folder.path().join("data"));
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(&dir.path().join("data"));
     let writer = holdfast_client::raw::connect(node.endpoint.clone())
         .await
         .unwrap();
     let mut reader = watch(&connect(&node).await, "w0".to_owned()).await;
-    let mut silent = Vec::new();
+    let mut stalled = Vec::new();
     for connection in 0..CONNECTIONS {
         let channel = connect(&node).await;
         for number in 0..WATCHERS {
-            // Each watcher has a range of its own, so no two share the events that wait for them.
-            silent.push(watch(&channel, format!("w0{connection}/{number}")).await);
+            // Each watcher has its own range, so that no two share their queued events.
+            stalled.push(watch(&channel, format!("w0{connection}/{number}")).await);
         }
     }
     let reading = tokio::spawn(async move { read_all(&mut reader).await });
@@ -79,7 +79,7 @@ async fn a_thousand_unread_watchers_fall_behind_and_lose_no_events() {
         writer.put(format!("w/{number:04}"), value).await.unwrap();
     }
     reading.await.unwrap();
-    // Their events are a gigabyte, and the queues hold 64 MiB: the rest is read from history.
+    // Their events total a gigabyte and the queues hold 64 MiB, so the rest is read from history.
     eventually("slow watchers in the metrics", || {
         let metrics = holdfast_testkit::http::get(&node.endpoint, "/metrics").body;
         let name = "etcd_debugging_mvcc_slow_watcher_total ";
@@ -87,7 +87,7 @@ async fn a_thousand_unread_watchers_fall_behind_and_lose_no_events() {
         values.any(|value| value != "0")
     });
     let mut reading = tokio::task::JoinSet::new();
-    for mut watch in silent {
+    for mut watch in stalled {
         reading.spawn(async move { read_all(&mut watch).await });
     }
     while let Some(read) = reading.join_next().await {

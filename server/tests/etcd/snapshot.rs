@@ -1,4 +1,4 @@
-//! From etcd to Holdfast and back, by files: the same answers at every revision, the same hashes, the same events.
+//! Snapshots from etcd to Holdfast and back preserve the data at every revision, the hashes and the events.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use holdfast_proto::etcd::etcdserverpb::{
     SnapshotRequest, TxnRequest,
 };
 use holdfast_proto::etcd::mvccpb::{Event, KeyValue};
-use holdfast_testkit::real::{Etcd, check_version, peer_url, says};
+use holdfast_testkit::real::{Etcd, check_version, peer_url, run_tool};
 use holdfast_testkit::{Node, eventually_async, http};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -29,16 +29,16 @@ fn holdfast(arguments: &[&str]) -> Output {
     command.arg("snapshot").args(arguments).output().unwrap()
 }
 
-/// Runs a command that must succeed; what it printed on both outputs.
-fn succeeds(arguments: &[&str]) -> (String, String) {
+/// Runs a command that must succeed, and returns its stdout and stderr.
+fn run_ok(arguments: &[&str]) -> (String, String) {
     let output = holdfast(arguments);
     let [out, err] = [output.stdout, output.stderr].map(|text| String::from_utf8(text).unwrap());
     assert!(output.status.success(), "{arguments:?}: {err}");
     (out, err)
 }
 
-/// Runs a command that must fail; what it printed to stderr.
-fn fails(arguments: &[&str]) -> String {
+/// Runs a command that must fail, and returns its stderr.
+fn run_err(arguments: &[&str]) -> String {
     let output = holdfast(arguments);
     assert!(!output.status.success(), "{arguments:?} succeeded");
     String::from_utf8(output.stderr).unwrap()
@@ -48,8 +48,8 @@ fn text(path: &Path) -> &str {
     path.to_str().unwrap()
 }
 
-fn random_key(random: &mut StdRng) -> Bytes {
-    match random.random_range(0..30) {
+fn random_key(rng: &mut StdRng) -> Bytes {
+    match rng.random_range(0..30) {
         0 => vec![0].into(),
         1 => vec![0xff, 0, 0xff].into(),
         2 => vec![b'k', 0].into(),
@@ -57,26 +57,26 @@ fn random_key(random: &mut StdRng) -> Bytes {
     }
 }
 
-fn random_put(random: &mut StdRng, key: Bytes) -> PutRequest {
+fn random_put(rng: &mut StdRng, key: Bytes) -> PutRequest {
     // The longest values need many overflow pages.
-    let longest = [1, 100, 100, 5_000, 60_000][random.random_range(0..5)];
-    let len = random.random_range(0..longest);
+    let longest = [1, 100, 100, 5_000, 60_000][rng.random_range(0..5)];
+    let len = rng.random_range(0..longest);
     PutRequest {
         key,
-        value: vec![random.random(); len].into(),
+        value: vec![rng.random(); len].into(),
         ..PutRequest::default()
     }
 }
 
-/// Puts, overwrites, deletions and transactions at random, with a compaction in the middle of them.
-async fn fill(client: &Client, random: &mut StdRng, steps: usize) {
+/// Applies random puts, deletes and transactions, with a compaction halfway through.
+async fn fill(client: &Client, rng: &mut StdRng, steps: usize) {
     let mut kv = client.kv();
     let mut revision = 1;
     for step in 0..steps {
-        let header = match random.random_range(0..10) {
+        let header = match rng.random_range(0..10) {
             0..6 => {
-                let key = random_key(random);
-                kv.put(random_put(random, key))
+                let key = random_key(rng);
+                kv.put(random_put(rng, key))
                     .await
                     .unwrap()
                     .into_inner()
@@ -84,9 +84,9 @@ async fn fill(client: &Client, random: &mut StdRng, steps: usize) {
             }
             6..8 => {
                 let request = DeleteRangeRequest {
-                    key: random_key(random),
-                    range_end: if random.random_bool(0.2) {
-                        random_key(random)
+                    key: random_key(rng),
+                    range_end: if rng.random_bool(0.2) {
+                        random_key(rng)
                     } else {
                         Bytes::new()
                     },
@@ -95,11 +95,11 @@ async fn fill(client: &Client, random: &mut StdRng, steps: usize) {
                 kv.delete_range(request).await.unwrap().into_inner().header
             }
             _ => {
-                let mut keys: Vec<_> = (0..6).map(|_| random_key(random)).collect();
+                let mut keys: Vec<_> = (0..6).map(|_| random_key(rng)).collect();
                 keys.sort_unstable();
                 keys.dedup();
-                let ops = keys.into_iter().map(|key| match random.random_bool(0.7) {
-                    true => Request::RequestPut(random_put(random, key)),
+                let ops = keys.into_iter().map(|key| match rng.random_bool(0.7) {
+                    true => Request::RequestPut(random_put(rng, key)),
                     false => Request::RequestDeleteRange(DeleteRangeRequest {
                         key,
                         ..Default::default()
@@ -125,19 +125,19 @@ async fn fill(client: &Client, random: &mut StdRng, steps: usize) {
     assert!(revision > 20);
 }
 
-/// Everything that a server can be asked about its keys, at and above its compacted revision.
+/// Everything that a server returns about its keys, at and above its compacted revision.
 #[derive(Debug, PartialEq)]
-struct Answers {
+struct Contents {
     revision: i64,
     compacted: i64,
     states: Vec<Vec<KeyValue>>,
     hashes: Vec<u32>,
     events: Vec<Event>,
-    /// The refusal of a read just below the compacted revision.
-    below: String,
+    /// The error for a read just below the compacted revision.
+    compacted_error: String,
 }
 
-async fn answers(client: &Client) -> Answers {
+async fn read_contents(client: &Client) -> Contents {
     let hash = async |revision| {
         let request = HashKvRequest { revision };
         client
@@ -147,8 +147,8 @@ async fn answers(client: &Client) -> Answers {
             .unwrap()
             .into_inner()
     };
-    let newest = hash(0).await;
-    let (revision, compacted) = (newest.hash_revision, newest.compact_revision);
+    let latest = hash(0).await;
+    let (revision, compacted) = (latest.hash_revision, latest.compact_revision);
     let all = |revision| RangeRequest {
         key: vec![0].into(),
         range_end: vec![0].into(),
@@ -158,12 +158,12 @@ async fn answers(client: &Client) -> Answers {
     let (mut states, mut hashes) = (Vec::new(), Vec::new());
     for at in compacted.max(1)..=revision {
         states.push(client.kv().range(all(at)).await.unwrap().into_inner().kvs);
-        // The hash at the compacted revision is one that etcd may have kept from its compaction.
+        // Skip the compacted revision, for which etcd may return a hash cached during compaction.
         if at > compacted {
             hashes.push(hash(at).await.hash);
         }
     }
-    let below = match client.kv().range(all(compacted - 1)).await {
+    let compacted_error = match client.kv().range(all(compacted - 1)).await {
         Ok(_) => String::new(),
         Err(status) => status.message().to_owned(),
     };
@@ -180,68 +180,68 @@ async fn answers(client: &Client) -> Answers {
         let batch = next.unwrap_or_else(|_| panic!("no events after {:?}", events.last()));
         events.extend(batch.unwrap().events);
     }
-    Answers {
+    Contents {
         revision,
         compacted,
         states,
         hashes,
         events,
-        below,
+        compacted_error,
     }
 }
 
 fn save(endpoint: &str, file: &Path) {
-    says(
+    run_tool(
         "etcdctl",
         &["--endpoints", endpoint, "snapshot", "save", text(file)],
     );
 }
 
-/// Checks that both tools print the same about a file.
-fn same_status(file: &Path) {
+/// Asserts that Holdfast and etcdutl print the same status for a file.
+fn assert_same_status(file: &Path) {
     for format in ["simple", "table", "json", "fields"] {
         let arguments = ["snapshot", "status", text(file), "-w", format];
-        assert_eq!(succeeds(&arguments[1..]).0, says("etcdutl", &arguments));
+        assert_eq!(run_ok(&arguments[1..]).0, run_tool("etcdutl", &arguments));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn data_moves_from_etcd_to_holdfast_and_back() {
     check_version();
-    let mut random = seeded();
-    let folder = tempfile::tempdir().unwrap();
-    let path = |name: &str| folder.path().join(name);
+    let mut rng = seeded();
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name: &str| dir.path().join(name);
     let peer = peer_url();
     let etcd = Etcd::start_on(&path("etcd"), &peer, &["--unsafe-no-fsync"]);
     let theirs = holdfast_client::raw::connect(etcd.endpoint.clone())
         .await
         .unwrap();
-    fill(&theirs, &mut random, 150).await;
-    let expected = answers(&theirs).await;
+    fill(&theirs, &mut rng, 150).await;
+    let expected = read_contents(&theirs).await;
     save(&etcd.endpoint, &path("from-etcd.db"));
-    same_status(&path("from-etcd.db"));
+    assert_same_status(&path("from-etcd.db"));
     drop(etcd);
 
-    // Restore into Holdfast, from the snapshot and from the bare database of the stopped etcd.
+    // Restore into Holdfast, both from the snapshot and from the raw database of the stopped etcd.
     let (data, bare) = (path("holdfast"), path("bare"));
-    let (_, said) = succeeds(&[
+    let (_, stderr) = run_ok(&[
         "restore",
         text(&path("from-etcd.db")),
         "--data-dir",
         text(&data),
     ]);
     assert!(
-        said.contains(&format!(" to {} (versions", expected.revision)),
-        "{said}"
+        stderr.contains(&format!(" to {} (versions", expected.revision)),
+        "{stderr}"
     );
     let database = path("etcd/member/snap/db");
-    same_status(&database);
-    let complaint = fails(&["restore", text(&database), "--data-dir", text(&bare)]);
+    assert_same_status(&database);
+    let stderr = run_err(&["restore", text(&database), "--data-dir", text(&bare)]);
     assert!(
-        complaint.contains("--skip-hash-check") && !bare.exists(),
-        "{complaint}"
+        stderr.contains("--skip-hash-check") && !bare.exists(),
+        "{stderr}"
     );
-    succeeds(&[
+    run_ok(&[
         "restore",
         text(&database),
         "--data-dir",
@@ -253,11 +253,11 @@ async fn data_moves_from_etcd_to_holdfast_and_back() {
         let ours = holdfast_client::raw::connect(node.endpoint.clone())
             .await
             .unwrap();
-        assert_eq!(answers(&ours).await, expected);
+        assert_eq!(read_contents(&ours).await, expected);
         assert!(node.terminate().success());
     }
 
-    // The node takes writes and has them after a restart. A kill loses nothing that was restored.
+    // The node accepts writes and keeps them across a restart. A kill loses none of the restored data.
     let node = Node::start(&data);
     let ours = holdfast_client::raw::connect(node.endpoint.clone())
         .await
@@ -266,22 +266,25 @@ async fn data_moves_from_etcd_to_holdfast_and_back() {
         ours.put("moved", "in").await.unwrap(),
         expected.revision + 1
     );
-    fill(&ours, &mut random, 40).await;
+    fill(&ours, &mut rng, 40).await;
     node.kill();
     let node = Node::start(&data);
     let ours = holdfast_client::raw::connect(node.endpoint.clone())
         .await
         .unwrap();
-    let expected = answers(&ours).await;
+    let expected = read_contents(&ours).await;
 
-    // Go back into a new etcd, which continues from there.
+    // Restore back into a new etcd, which continues from there.
     save(&node.endpoint, &path("from-holdfast.db"));
     let ours_saved = path("by-holdfast.db");
-    succeeds(&["save", text(&ours_saved), "--endpoints", &node.endpoint]);
+    run_ok(&["save", text(&ours_saved), "--endpoints", &node.endpoint]);
     for file in [path("from-holdfast.db"), ours_saved] {
-        same_status(&file);
-        let status = says("etcdutl", &["snapshot", "status", text(&file)]);
-        assert!(status.ends_with(", 3.6.0\n"), "etcd 3.6 refuses {status}");
+        assert_same_status(&file);
+        let status = run_tool("etcdutl", &["snapshot", "status", text(&file)]);
+        assert!(
+            status.ends_with(", 3.6.0\n"),
+            "etcd 3.6 would reject {status}"
+        );
         let file = fs::read(file).unwrap();
         assert_eq!(file.len() % 512, 32);
         let (database, digest) = file.split_at(file.len() - 32);
@@ -289,7 +292,7 @@ async fn data_moves_from_etcd_to_holdfast_and_back() {
     }
     let again = path("etcd-again");
     let member = format!("default={peer}");
-    says(
+    run_tool(
         "etcdutl",
         &[
             "snapshot",
@@ -307,55 +310,55 @@ async fn data_moves_from_etcd_to_holdfast_and_back() {
     let theirs = holdfast_client::raw::connect(etcd.endpoint.clone())
         .await
         .unwrap();
-    assert_eq!(answers(&theirs).await, expected);
+    assert_eq!(read_contents(&theirs).await, expected);
     assert_eq!(
         theirs.put("moved", "out").await.unwrap(),
         expected.revision + 1
     );
-    // etcd frees and reuses pages of the file that we made.
-    fill(&theirs, &mut random, 100).await;
-    let expected = answers(&theirs).await;
-    says("etcdctl", &["--endpoints", &etcd.endpoint, "defrag"]);
+    // Make etcd free and reuse pages of the file that Holdfast wrote.
+    fill(&theirs, &mut rng, 100).await;
+    let expected = read_contents(&theirs).await;
+    run_tool("etcdctl", &["--endpoints", &etcd.endpoint, "defrag"]);
     save(&etcd.endpoint, &path("third.db"));
-    says("etcdutl", &["snapshot", "status", text(&path("third.db"))]);
+    run_tool("etcdutl", &["snapshot", "status", text(&path("third.db"))]);
     drop(etcd);
     let etcd = Etcd::start_on(&again, &peer, &["--unsafe-no-fsync"]);
     let theirs = holdfast_client::raw::connect(etcd.endpoint.clone())
         .await
         .unwrap();
-    assert_eq!(answers(&theirs).await, expected);
+    assert_eq!(read_contents(&theirs).await, expected);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_is_restored_on_another_node_also_with_a_raised_revision() {
-    let mut random = seeded();
-    let folder = tempfile::tempdir().unwrap();
-    let path = |name: &str| folder.path().join(name);
+async fn snapshot_restores_on_another_node_with_or_without_a_revision_bump() {
+    let mut rng = seeded();
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name: &str| dir.path().join(name);
     let node = Node::start(&path("first"));
     let first = holdfast_client::raw::connect(node.endpoint.clone())
         .await
         .unwrap();
-    fill(&first, &mut random, 100).await;
-    let expected = answers(&first).await;
+    fill(&first, &mut rng, 100).await;
+    let expected = read_contents(&first).await;
     let file = path("file.db");
     save(&node.endpoint, &file);
     drop(node);
 
-    succeeds(&["restore", text(&file), "--data-dir", text(&path("second"))]);
+    run_ok(&["restore", text(&file), "--data-dir", text(&path("second"))]);
     let node = Node::start(&path("second"));
     let second = holdfast_client::raw::connect(node.endpoint.clone())
         .await
         .unwrap();
-    assert_eq!(answers(&second).await, expected);
+    assert_eq!(read_contents(&second).await, expected);
     drop(node);
 
     let wal = path("log elsewhere");
-    let raised = path("raised");
-    succeeds(&[
+    let bumped = path("raised");
+    run_ok(&[
         "restore",
         text(&file),
         "--data-dir",
-        text(&raised),
+        text(&bumped),
         "--wal-dir",
         text(&wal),
         "--bump-revision",
@@ -370,11 +373,11 @@ async fn a_snapshot_is_restored_on_another_node_also_with_a_raised_revision() {
         "--initial-cluster-token",
         "other",
     ]);
-    let node = Node::start_with(&raised, &["--wal-dir", text(&wal)]);
+    let node = Node::start_with(&bumped, &["--wal-dir", text(&wal)]);
     let third = holdfast_client::raw::connect(node.endpoint.clone())
         .await
         .unwrap();
-    let found = answers_at_raised(&third).await;
+    let found = read_latest(&third).await;
     assert_eq!(
         found,
         (
@@ -387,9 +390,9 @@ async fn a_snapshot_is_restored_on_another_node_also_with_a_raised_revision() {
         revision: expected.revision,
         ..RangeRequest::default()
     };
-    let refused = third.kv().range(old).await.unwrap_err();
+    let rejected = third.kv().range(old).await.unwrap_err();
     assert!(
-        refused
+        rejected
             .message()
             .contains("required revision has been compacted")
     );
@@ -399,43 +402,43 @@ async fn a_snapshot_is_restored_on_another_node_also_with_a_raised_revision() {
     );
 }
 
-/// Revision and newest state.
-async fn answers_at_raised(client: &Client) -> (i64, Vec<KeyValue>) {
+/// Returns the latest revision and all current keys.
+async fn read_latest(client: &Client) -> (i64, Vec<KeyValue>) {
     let all = RangeRequest {
         key: vec![0].into(),
         range_end: vec![0].into(),
         ..RangeRequest::default()
     };
-    let answer = client.kv().range(all).await.unwrap().into_inner();
-    (answer.header.unwrap().revision, answer.kvs)
+    let response = client.kv().range(all).await.unwrap().into_inner();
+    (response.header.unwrap().revision, response.kvs)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_stream_has_the_same_format_as_in_etcd() {
-    let folder = tempfile::tempdir().unwrap();
-    let node = Node::start(&folder.path().join("data"));
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(&dir.path().join("data"));
     let client = holdfast_client::raw::connect(node.endpoint.clone())
         .await
         .unwrap();
     client.put("k", vec![b'v'; 200_000]).await.unwrap();
-    let answer = client
+    let response = client
         .maintenance()
         .snapshot(SnapshotRequest {})
         .await
         .unwrap();
-    let mut stream = answer.into_inner();
+    let mut stream = response.into_inner();
     let (mut digest, mut messages) = (Sha256::new(), Vec::new());
     while let Some(message) = stream.message().await.unwrap() {
         assert_eq!((message.header, &*message.version), (None, "3.7.0"));
         messages.push((message.remaining_bytes, message.blob));
     }
     let (last, data) = messages.split_last().unwrap();
-    let mut left: u64 = data.iter().map(|(_, blob)| blob.len() as u64).sum();
-    assert!(left > 200_000 && left.is_multiple_of(4096));
-    for (place, (remaining, blob)) in data.iter().enumerate() {
-        assert!(blob.len() == 32 * 1024 || place + 1 == data.len());
-        left -= blob.len() as u64;
-        assert_eq!(*remaining, left);
+    let mut expected_remaining: u64 = data.iter().map(|(_, blob)| blob.len() as u64).sum();
+    assert!(expected_remaining > 200_000 && expected_remaining.is_multiple_of(4096));
+    for (index, (remaining, blob)) in data.iter().enumerate() {
+        assert!(blob.len() == 32 * 1024 || index + 1 == data.len());
+        expected_remaining -= blob.len() as u64;
+        assert_eq!(*remaining, expected_remaining);
         digest.update(blob);
     }
     assert_eq!(last, &(0, Bytes::copy_from_slice(&digest.finalize())));
@@ -443,8 +446,8 @@ async fn a_snapshot_stream_has_the_same_format_as_in_etcd() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_number_of_snapshots_is_limited_and_no_files_are_left_behind() {
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
     let node = Node::start(&data);
     let client = holdfast_client::raw::connect(node.endpoint.clone())
         .await
@@ -456,7 +459,7 @@ async fn the_number_of_snapshots_is_limited_and_no_files_are_left_behind() {
             .unwrap();
     }
     let snapshot = async || client.maintenance().snapshot(SnapshotRequest {}).await;
-    // Nobody reads these snapshots, so they stop when the connection's window is full.
+    // These snapshots are not read, so they stall once the connection's window is full.
     let mut first = snapshot().await.unwrap().into_inner();
     let second = snapshot().await.unwrap();
     let third = snapshot().await.unwrap_err();
@@ -470,10 +473,10 @@ async fn the_number_of_snapshots_is_limited_and_no_files_are_left_behind() {
     while let Some(message) = first.message().await.unwrap() {
         file.extend_from_slice(&message.blob);
     }
-    let path = folder.path().join("file.db");
+    let path = dir.path().join("file.db");
     fs::write(&path, &file).unwrap();
-    let (status, _) = succeeds(&["status", text(&path)]);
-    // The snapshot shows one moment after the request: before that put, or after it.
+    let (status, _) = run_ok(&["status", text(&path)]);
+    // The snapshot is from some point after the request, either before or after that put.
     let (before, after) = (", 31, 30, ", ", 32, 31, ");
     assert!(
         status.contains(before) || status.contains(after),
@@ -494,64 +497,74 @@ async fn the_number_of_snapshots_is_limited_and_no_files_are_left_behind() {
     );
 }
 
-/// A snapshot that etcd 3.7.3 made, with roles, users and a lease.
-fn of_etcd() -> PathBuf {
+/// Returns the path of a snapshot written by etcd 3.7.3, with roles, users and a lease.
+fn etcd_snapshot_path() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../store/state/tests/files/etcd-3.7.3.snapshot")
 }
 
 #[test]
-fn damaged_and_foreign_snapshots_are_refused_and_leave_no_folder() {
-    let folder = tempfile::tempdir().unwrap();
-    let (file, data) = (folder.path().join("file.db"), folder.path().join("data"));
-    let good = fs::read(of_etcd()).unwrap();
-    let restore = |content: &[u8], more: &[&str]| {
+fn corrupt_and_foreign_snapshots_are_rejected_and_leave_no_data_dir() {
+    let dir = tempfile::tempdir().unwrap();
+    let (file, data) = (dir.path().join("file.db"), dir.path().join("data"));
+    let valid = fs::read(etcd_snapshot_path()).unwrap();
+    let restore = |content: &[u8], extra_flags: &[&str]| {
         fs::write(&file, content).unwrap();
-        let complaint =
-            fails(&[&["restore", text(&file), "--data-dir", text(&data)], more].concat());
-        assert!(!data.exists(), "{complaint}");
-        complaint
+        let stderr = run_err(
+            &[
+                &["restore", text(&file), "--data-dir", text(&data)],
+                extra_flags,
+            ]
+            .concat(),
+        );
+        assert!(!data.exists(), "{stderr}");
+        stderr
     };
-    let mut flipped = good.clone();
+    let mut flipped = valid.clone();
     flipped[5000] ^= 1;
     assert!(restore(&flipped, &[]).contains("is damaged: its SHA-256 is"));
-    assert!(restore(&good[..good.len() - 512], &[]).contains("is damaged"));
-    assert!(restore(&good[..good.len() - 1], &[]).contains("has no digest at its end"));
-    let cut = &good[..good.len() - 8192 - 32];
+    assert!(restore(&valid[..valid.len() - 512], &[]).contains("is damaged"));
+    assert!(restore(&valid[..valid.len() - 1], &[]).contains("has no digest at its end"));
+    let truncated = &valid[..valid.len() - 8192 - 32];
     assert!(
-        restore(cut, &["--skip-hash-check"])
+        restore(truncated, &["--skip-hash-check"])
             .contains("the file is cut off: it should have 36864 bytes and has 28672")
     );
     assert!(restore(b"", &["--skip-hash-check"]).contains("this is not an etcd database"));
     assert!(restore(&[7; 40_000], &["--skip-hash-check"]).contains("this is not an etcd database"));
     assert!(
-        fails(&["restore", "/nowhere/file.db", "--data-dir", text(&data)])
+        run_err(&["restore", "/nowhere/file.db", "--data-dir", text(&data)])
             .contains("cannot open /nowhere/file.db")
     );
     fs::write(&file, &flipped).unwrap();
-    assert!(fails(&["status", text(&file)]).contains("is damaged"));
+    assert!(run_err(&["status", text(&file)]).contains("is damaged"));
 
-    // A folder with anything in it is not touched.
+    // A non-empty directory is left untouched.
     fs::create_dir(&data).unwrap();
     fs::write(data.join("mine"), "precious").unwrap();
-    let complaint = fails(&["restore", text(&of_etcd()), "--data-dir", text(&data)]);
-    assert!(complaint.contains("is not empty"), "{complaint}");
+    let stderr = run_err(&[
+        "restore",
+        text(&etcd_snapshot_path()),
+        "--data-dir",
+        text(&data),
+    ]);
+    assert!(stderr.contains("is not empty"), "{stderr}");
     assert_eq!(fs::read(data.join("mine")).unwrap(), b"precious");
 }
 
 #[test]
-fn rights_are_enforced_from_the_start_after_a_restore() {
-    let folder = tempfile::tempdir().unwrap();
-    let (file, data) = (folder.path().join("file.db"), folder.path().join("data"));
-    let mut database = fs::read(of_etcd()).unwrap();
+fn authentication_is_enforced_immediately_after_a_restore() {
+    let dir = tempfile::tempdir().unwrap();
+    let (file, data) = (dir.path().join("file.db"), dir.path().join("data"));
+    let mut database = fs::read(etcd_snapshot_path()).unwrap();
     database.truncate(database.len() - 32);
-    // In the inline `auth` bucket of both transactions, turn `authRevision` into `authEnabled`, with the value on.
+    // In the inline `auth` bucket of both transactions, replace `authRevision` with `authEnabled` set to true.
     let mut found = 0;
     while let Some(at) = database
         .windows(12)
         .position(|part| part == b"authRevision")
     {
         database[at..at + 12].copy_from_slice(b"authEnabled\x01");
-        // The element of this item had a key of 12 bytes and a value of 8. Now it has 11 and 1.
+        // The item's element had a 12-byte key and an 8-byte value. It now has 11 and 1.
         let element = at - 16;
         assert_eq!(
             database[element + 8..element + 16],
@@ -569,17 +582,17 @@ fn rights_are_enforced_from_the_start_after_a_restore() {
         text(&data),
         "--skip-hash-check",
     ];
-    let (_, said) = succeeds(&arguments);
-    assert!(said.contains("clients must log in"), "{said}");
+    let (_, stderr) = run_ok(&arguments);
+    assert!(stderr.contains("clients must log in"), "{stderr}");
     let node = Node::start(&data);
     let get = http::post(&node.endpoint, "/v3/kv/range", r#"{"key":"YQ=="}"#);
     assert!(get.body.contains("user name is empty"), "{get:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_restore_leaves_no_usable_folder_and_can_be_repeated() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = |name: &str| folder.path().join(name);
+async fn a_killed_restore_leaves_no_usable_data_dir_and_can_be_repeated() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name: &str| dir.path().join(name);
     let node = Node::start(&path("first"));
     let client = holdfast_client::raw::connect(node.endpoint.clone())
         .await
@@ -592,10 +605,10 @@ async fn a_killed_restore_leaves_no_usable_folder_and_can_be_repeated() {
     }
     let file = path("file.db");
     save(&node.endpoint, &file);
-    let expected = answers(&client).await;
+    let expected = read_contents(&client).await;
     drop(node);
 
-    let mut random = seeded();
+    let mut rng = seeded();
     let data = path("data");
     let mut kills = 0;
     for _ in 0..40 {
@@ -610,18 +623,18 @@ async fn a_killed_restore_leaves_no_usable_folder_and_can_be_repeated() {
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
-        // Most of the time goes into the digest. Kill the restore after that, when its folder has appeared.
+        // Most of the time is spent on the digest. Kill the restore after that, once its directory has appeared.
         while !data.join("member/restoring").exists() && restore.try_wait().unwrap().is_none() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
-        tokio::time::sleep(Duration::from_millis(random.random_range(0..60))).await;
+        tokio::time::sleep(Duration::from_millis(rng.random_range(0..60))).await;
         restore.kill().unwrap();
-        let ended = restore.wait().unwrap();
-        if ended.success() || data.join("member/identity.json").exists() {
+        let exit_status = restore.wait().unwrap();
+        if exit_status.success() || data.join("member/identity.json").exists() {
             if kills > 0 {
                 break;
             }
-            // On a fast machine, the kill may come too late: start again.
+            // On a fast machine the kill may come too late, so try again.
             fs::remove_dir_all(&data).unwrap();
             continue;
         }
@@ -636,24 +649,24 @@ async fn a_killed_restore_leaves_no_usable_folder_and_can_be_repeated() {
     }
     assert!(kills > 0, "no restore was killed in time");
     if !data.join("member/identity.json").exists() {
-        succeeds(&["restore", text(&file), "--data-dir", text(&data)]);
+        run_ok(&["restore", text(&file), "--data-dir", text(&data)]);
     }
     let node = Node::start(&data);
     let client = holdfast_client::raw::connect(node.endpoint.clone())
         .await
         .unwrap();
-    assert_eq!(answers(&client).await, expected);
+    assert_eq!(read_contents(&client).await, expected);
 }
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
-/// Restores one of three members, and starts it without the flags of the restore.
-fn restore_member(folder: &Path, urls: &[String; 3], place: usize, file: &Path) -> Node {
+/// Restores one of three members and starts it without the restore flags.
+fn restore_member(dir: &Path, urls: &[String; 3], index: usize, file: &Path) -> Node {
     let pairs = NAMES.iter().zip(urls);
     let pairs: Vec<_> = pairs.map(|(name, url)| format!("{name}={url}")).collect();
-    let (name, url) = (NAMES[place], &urls[place]);
-    let data_dir = folder.join(name);
-    succeeds(&[
+    let (name, url) = (NAMES[index], &urls[index]);
+    let data_dir = dir.join(name);
+    run_ok(&[
         "restore",
         text(file),
         "--data-dir",
@@ -670,25 +683,25 @@ fn restore_member(folder: &Path, urls: &[String; 3], place: usize, file: &Path) 
     Node::launch(&[], &data_dir, &["--name", name, "--listen-peer-urls", url])
 }
 
-/// Three members of a new cluster, each restored from one of these files.
-fn restored(folder: &Path, files: [&Path; 3]) -> [Node; 3] {
+/// Starts a new three-member cluster, with each member restored from its own file.
+fn restored(dir: &Path, files: [&Path; 3]) -> [Node; 3] {
     let urls = NAMES.map(|_| peer_url());
-    [0, 1, 2].map(|place| restore_member(folder, &urls, place, files[place]))
+    [0, 1, 2].map(|index| restore_member(dir, &urls, index, files[index]))
 }
 
 #[tokio::test]
 async fn a_backup_can_be_restored_a_second_time_machine_by_machine() {
-    let folder = tempfile::tempdir().unwrap();
-    let backup = folder.path().join("backup");
-    let source = Node::start(&folder.path().join("source"));
+    let dir = tempfile::tempdir().unwrap();
+    let backup = dir.path().join("backup");
+    let source = Node::start(&dir.path().join("source"));
     let client = holdfast_client::raw::connect(source.endpoint.clone())
         .await
         .unwrap();
     client.put("key", "saved").await.unwrap();
     save(&source.endpoint, &backup);
     let urls = NAMES.map(|_| peer_url());
-    let first = folder.path().join("first");
-    let mut nodes = Vec::from([0, 1, 2].map(|place| restore_member(&first, &urls, place, &backup)));
+    let first = dir.path().join("first");
+    let mut nodes = Vec::from([0, 1, 2].map(|index| restore_member(&first, &urls, index, &backup)));
     for node in &mut nodes {
         node.wait_for_log("ready to serve client requests");
         let client = holdfast_client::raw::connect(node.endpoint.clone())
@@ -697,13 +710,13 @@ async fn a_backup_can_be_restored_a_second_time_machine_by_machine() {
         client.put("key", "later").await.unwrap();
     }
 
-    for place in 0..NAMES.len() {
-        nodes.remove(place).kill();
-        let mut node = restore_member(&folder.path().join("second"), &urls, place, &backup);
-        if place == 0 {
+    for index in 0..NAMES.len() {
+        nodes.remove(index).kill();
+        let mut node = restore_member(&dir.path().join("second"), &urls, index, &backup);
+        if index == 0 {
             node.wait_for_log("another restore of the same backup");
         }
-        nodes.insert(place, node);
+        nodes.insert(index, node);
     }
     for node in &mut nodes {
         node.wait_for_log("ready to serve client requests");
@@ -717,9 +730,9 @@ async fn a_backup_can_be_restored_a_second_time_machine_by_machine() {
 
 #[tokio::test]
 async fn a_member_restored_from_another_snapshot_cannot_join_the_others() {
-    let folder = tempfile::tempdir().unwrap();
-    let (early, late) = (folder.path().join("early"), folder.path().join("late"));
-    let node = Node::start(&folder.path().join("source"));
+    let dir = tempfile::tempdir().unwrap();
+    let (early, late) = (dir.path().join("early"), dir.path().join("late"));
+    let node = Node::start(&dir.path().join("source"));
     let source = holdfast_client::raw::connect(node.endpoint.clone())
         .await
         .unwrap();
@@ -729,7 +742,7 @@ async fn a_member_restored_from_another_snapshot_cannot_join_the_others() {
     save(&node.endpoint, &late);
     drop(node);
 
-    let mut nodes = restored(&folder.path().join("other"), [&early, &early, &late]);
+    let mut nodes = restored(&dir.path().join("other"), [&early, &early, &late]);
     nodes[2].wait_for_log("is of cluster");
     for node in &mut nodes[..2] {
         node.wait_for_log("ready to serve client requests");

@@ -1,4 +1,4 @@
-//! The client port with TLS: etcdctl and all other ways in, who is let in (beside etcd), and what changes while it runs.
+//! TLS on the client port: all client types, which certificates are accepted (compared with etcd), and rotation.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use holdfast_client::Client;
 use holdfast_net::tls::{Identity, Protocol, Settings, Tls};
-use holdfast_testkit::certificates::Authority;
+use holdfast_testkit::certificates::CertificateAuthority;
 use holdfast_testkit::{Node, http as plain, real};
 use http::Request;
 use http_body_util::{BodyExt as _, Full};
@@ -18,53 +18,53 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use tempfile::TempDir;
 use tokio::net::TcpStream;
 
-/// A node whose clients need a certificate.
-struct Secure {
+/// A node that requires client certificates.
+struct SecureNode {
     endpoint: String,
-    authority: Authority,
+    ca: CertificateAuthority,
     node: Node,
-    _folder: TempDir,
+    _dir: TempDir,
 }
 
-/// The flags that are the same in most tests.
-fn server_flags(authority: &Authority) -> Vec<String> {
+/// Returns the server flags that most tests share.
+fn server_flags(ca: &CertificateAuthority) -> Vec<String> {
     vec![
-        format!("--cert-file={}", authority.file("server.crt")),
-        format!("--key-file={}", authority.file("server.key")),
+        format!("--cert-file={}", ca.file("server.crt")),
+        format!("--key-file={}", ca.file("server.key")),
     ]
 }
 
-impl Secure {
-    fn start(more: &[String]) -> Self {
-        let folder = TempDir::new().unwrap();
-        let authority = Authority::new(folder.path(), "ca");
-        authority.issue("server", &["127.0.0.1"]);
-        authority.issue("alice", &[]);
-        authority.issue("revoked", &[]);
-        authority.revoke("crl", &["revoked"]);
+impl SecureNode {
+    fn start(extra_flags: &[String]) -> Self {
+        let dir = TempDir::new().unwrap();
+        let ca = CertificateAuthority::new(dir.path(), "ca");
+        ca.issue("server", &["127.0.0.1"]);
+        ca.issue("alice", &[]);
+        ca.issue("revoked", &[]);
+        ca.revoke("crl", &["revoked"]);
         let endpoint = format!("127.0.0.1:{}", holdfast_testkit::free_port());
-        let mut flags = server_flags(&authority);
+        let mut flags = server_flags(&ca);
         flags.extend([
             format!("--listen-client-urls=https://{endpoint}"),
             format!("--advertise-client-urls=https://{endpoint}"),
-            format!("--trusted-ca-file={}", authority.file("ca.crt")),
-            format!("--client-crl-file={}", authority.file("crl")),
+            format!("--trusted-ca-file={}", ca.file("ca.crt")),
+            format!("--client-crl-file={}", ca.file("crl")),
             "--client-cert-auth".to_owned(),
         ]);
-        flags.extend_from_slice(more);
+        flags.extend_from_slice(extra_flags);
         let flags: Vec<_> = flags.iter().map(String::as_str).collect();
-        let node = Node::start_with(&folder.path().join("data"), &flags);
+        let node = Node::start_with(&dir.path().join("data"), &flags);
         Self {
             endpoint,
-            authority,
+            ca,
             node,
-            _folder: folder,
+            _dir: dir,
         }
     }
 
-    /// The flags of etcdctl, and of the commands that are like it.
+    /// Returns the connection flags for etcdctl and similar commands.
     fn flags(&self) -> Vec<String> {
-        let file = |name| self.authority.file(name);
+        let file = |name| self.ca.file(name);
         [
             [
                 "--endpoints".to_owned(),
@@ -79,54 +79,54 @@ impl Secure {
 
     fn etcdctl(&self, arguments: &[&str]) -> String {
         let mut command = Command::new(holdfast_testkit::etcdctl());
-        succeeds(command.args(self.flags()).args(arguments))
+        run_ok(command.args(self.flags()).args(arguments))
     }
 
     async fn client(&self) -> Client {
-        let read = |name| std::fs::read(self.authority.file(name)).unwrap();
+        let read = |name| std::fs::read(self.ca.file(name)).unwrap();
         let options = holdfast_client::Options {
             tls: holdfast_client::Tls {
                 ca: read("ca.crt"),
                 certificate: read("alice.crt"),
                 key: read("alice.key"),
             },
-            ..client::Options::default()
+            ..holdfast_client::Options::default()
         };
         let url = format!("https://{}", self.endpoint);
         options.connect(url).await.unwrap()
     }
 
     fn tls(&self) -> Arc<Tls> {
-        connector(&self.authority, "alice")
+        connector(&self.ca, "alice")
     }
 }
 
-fn succeeds(command: &mut Command) -> String {
+fn run_ok(command: &mut Command) -> String {
     let Output {
         status,
         stdout,
         stderr,
     } = command.output().unwrap();
-    let complaint = String::from_utf8_lossy(&stderr);
-    assert!(status.success(), "{command:?}: {complaint}");
+    let error_output = String::from_utf8_lossy(&stderr);
+    assert!(status.success(), "{command:?}: {error_output}");
     String::from_utf8(stdout).unwrap()
 }
 
-/// What a client with this certificate connects with.
-fn connector(authority: &Authority, name: &str) -> Arc<Tls> {
+/// Returns a TLS connector that presents the given certificate.
+fn connector(ca: &CertificateAuthority, name: &str) -> Arc<Tls> {
     let settings = Settings {
         client_identity: Some(Identity {
-            certificate: authority.file(&format!("{name}.crt")).into(),
-            key: authority.file(&format!("{name}.key")).into(),
+            certificate: ca.file(&format!("{name}.crt")).into(),
+            key: ca.file(&format!("{name}.key")).into(),
         }),
-        authorities: Some(authority.file("ca.crt").into()),
+        authorities: Some(ca.file("ca.crt").into()),
         ..Settings::default()
     };
     Tls::open(settings).unwrap()
 }
 
-/// One request over TLS: a GET, or a POST if there is a body. Returns the status and the answer.
-async fn ask(
+/// Sends a GET over TLS, or a POST if there is a body. Returns the status and the response body.
+async fn send(
     tls: &Arc<Tls>,
     endpoint: &str,
     path: &str,
@@ -143,109 +143,107 @@ async fn ask(
         .body(Full::new(Bytes::from(body.to_owned())))?;
     let response = requests.send_request(request).await?;
     let status = response.status().as_u16();
-    let answer = response.into_body().collect().await?.to_bytes();
-    Ok((status, String::from_utf8(answer.to_vec())?))
+    let response = response.into_body().collect().await?.to_bytes();
+    Ok((status, String::from_utf8(response.to_vec())?))
 }
 
 #[tokio::test]
-async fn every_way_in_works_with_a_client_certificate() {
+async fn every_client_type_works_with_a_client_certificate() {
     let metrics = format!("127.0.0.1:{}", holdfast_testkit::free_port());
-    let secure = Secure::start(&[format!("--listen-metrics-urls=https://{metrics}")]);
+    let secure = SecureNode::start(&[format!("--listen-metrics-urls=https://{metrics}")]);
     assert_eq!(secure.etcdctl(&["put", "key", "value"]), "OK\n");
     assert_eq!(secure.etcdctl(&["get", "key"]), "key\nvalue\n");
-    let saved = secure.authority.file("etcdctl.db");
+    let saved = secure.ca.file("etcdctl.db");
     secure.etcdctl(&["snapshot", "save", &saved]);
 
     let tls = secure.tls();
     let endpoint = &secure.endpoint;
     let range = r#"{"key":"a2V5"}"#;
-    let (status, found) = ask(&tls, endpoint, "/v3/kv/range", range).await.unwrap();
+    let (status, found) = send(&tls, endpoint, "/v3/kv/range", range).await.unwrap();
     assert_eq!(status, 200);
     assert!(found.contains(r#""value":"dmFsdWU=""#), "{found}");
-    let (status, health) = ask(&tls, endpoint, "/health", "").await.unwrap();
+    let (status, health) = send(&tls, endpoint, "/health", "").await.unwrap();
     assert_eq!((status, health.contains("true")), (200, true));
-    let (_, figures) = ask(&tls, &metrics, "/metrics", "").await.unwrap();
+    let (_, metrics_text) = send(&tls, &metrics, "/metrics", "").await.unwrap();
     for file in ["server.crt", "ca.crt"] {
-        let file = secure.authority.file(file);
-        let figure = format!("holdfast_certificate_expiry_timestamp_seconds{{file=\"{file}\"}} ");
-        assert!(figures.contains(&figure), "no {figure} in\n{figures}");
+        let file = secure.ca.file(file);
+        let metric = format!("holdfast_certificate_expiry_timestamp_seconds{{file=\"{file}\"}} ");
+        assert!(
+            metrics_text.contains(&metric),
+            "no {metric} in\n{metrics_text}"
+        );
     }
 
     let holdfast = || Command::new(env!("CARGO_BIN_EXE_holdfast-tested"));
-    let status = succeeds(holdfast().arg("status").args(secure.flags()));
+    let status = run_ok(holdfast().arg("status").args(secure.flags()));
     assert!(status.starts_with("It answers. The leader is "), "{status}");
-    let cluster = succeeds(
+    let cluster = run_ok(
         holdfast()
             .args(["status", "--cluster"])
             .args(secure.flags()),
     );
     assert!(cluster.contains(endpoint), "{cluster}");
-    let ours = secure.authority.file("holdfast.db");
-    succeeds(
+    let ours = secure.ca.file("holdfast.db");
+    run_ok(
         holdfast()
             .args(["snapshot", "save", &ours])
             .args(secure.flags()),
     );
     for file in [&saved, &ours] {
-        succeeds(holdfast().args(["snapshot", "status", file]));
+        run_ok(holdfast().args(["snapshot", "status", file]));
     }
-    // Without a certificate, the commands say which flags are missing.
+    // Without a certificate, the commands report which flags are missing.
     let endpoint_and_ca = &secure.flags()[..4];
     for command in [&["status"][..], &["snapshot", "save", &ours]] {
-        let refused = holdfast().args(command).args(endpoint_and_ca).output();
-        let refused = refused.unwrap();
-        let told = [refused.stdout, refused.stderr].concat();
-        let told = String::from_utf8(told).unwrap();
-        assert!(told.contains("with --cert and --key"), "{told}");
+        let rejected = holdfast().args(command).args(endpoint_and_ca).output();
+        let rejected = rejected.unwrap();
+        let output = [rejected.stdout, rejected.stderr].concat();
+        let output = String::from_utf8(output).unwrap();
+        assert!(output.contains("with --cert and --key"), "{output}");
     }
     let client = secure.client().await;
     assert!(client.get("key").await.unwrap().is_some());
 
-    // Without a certificate, or without TLS, there is no way in.
+    // Connections without a certificate or without TLS are rejected.
     assert!(
-        ask(
-            &connector_without(&secure.authority),
-            endpoint,
-            "/health",
-            ""
-        )
-        .await
-        .is_err()
+        send(&anonymous_connector(&secure.ca), endpoint, "/health", "")
+            .await
+            .is_err()
     );
-    let refused = holdfast_client::raw::connect(endpoint.clone()).await;
-    if let Ok(client) = refused {
+    let rejected = holdfast_client::raw::connect(endpoint.clone()).await;
+    if let Ok(client) = rejected {
         assert!(client.get("key").await.is_err());
     }
 }
 
-/// A client without a certificate.
-fn connector_without(authority: &Authority) -> Arc<Tls> {
+/// Returns a TLS connector without a client certificate.
+fn anonymous_connector(ca: &CertificateAuthority) -> Arc<Tls> {
     let settings = Settings {
-        authorities: Some(authority.file("ca.crt").into()),
+        authorities: Some(ca.file("ca.crt").into()),
         ..Settings::default()
     };
     Tls::open(settings).unwrap()
 }
 
 #[tokio::test]
-async fn every_port_refuses_a_revoked_certificate() {
+async fn every_port_rejects_a_revoked_certificate() {
     let [http, metrics] = [(); 2].map(|()| format!("127.0.0.1:{}", holdfast_testkit::free_port()));
-    let secure = Secure::start(&[
+    let secure = SecureNode::start(&[
         format!("--listen-client-http-urls=https://{http}"),
         format!("--listen-metrics-urls=https://{metrics}"),
     ]);
-    let (good, revoked) = (secure.tls(), connector(&secure.authority, "revoked"));
+    let (good, revoked) = (secure.tls(), connector(&secure.ca, "revoked"));
     for port in [&secure.endpoint, &http, &metrics] {
-        let (status, _) = ask(&good, port, "/health", "").await.unwrap();
+        let (status, _) = send(&good, port, "/health", "").await.unwrap();
         assert_eq!(status, 200, "{port}");
-        assert!(ask(&revoked, port, "/health", "").await.is_err(), "{port}");
+        assert!(send(&revoked, port, "/health", "").await.is_err(), "{port}");
     }
 }
 
 #[tokio::test]
-async fn a_certificate_names_the_user_unless_there_is_a_token_and_never_at_the_gateway() {
-    // Every request takes long enough to be logged, with its user.
-    let mut secure = Secure::start(&["--warning-unary-request-duration=1ns".to_owned()]);
+async fn certificate_authenticates_grpc_calls_without_a_token_but_not_gateway_calls() {
+    // Log every request as slow, with its user.
+    let mut secure = SecureNode::start(&["--warning-unary-request-duration=1ns".to_owned()]);
     secure.etcdctl(&["user", "add", "root", "--no-password"]);
     secure.etcdctl(&["user", "add", "alice", "--no-password"]);
     secure.etcdctl(&["user", "add", "bob:secret"]);
@@ -261,65 +259,65 @@ async fn a_certificate_names_the_user_unless_there_is_a_token_and_never_at_the_g
     assert!(line.contains(r#""user":"bob""#), "{line}");
 
     let range = r#"{"key":"a2V5"}"#;
-    let asked = ask(&secure.tls(), &secure.endpoint, "/v3/kv/range", range).await;
-    let (status, answer) = asked.unwrap();
-    assert_eq!(status, 400, "{answer}");
-    assert!(answer.contains("user name is empty"), "{answer}");
+    let result = send(&secure.tls(), &secure.endpoint, "/v3/kv/range", range).await;
+    let (status, response) = result.unwrap();
+    assert_eq!(status, 400, "{response}");
+    assert!(response.contains("user name is empty"), "{response}");
 }
 
 #[tokio::test]
-async fn a_watch_goes_on_while_certificates_are_replaced() {
-    let mut secure = Secure::start(&[]);
+async fn watch_survives_certificate_rotation() {
+    let mut secure = SecureNode::start(&[]);
     let client = secure.client().await;
     let mut watch = client.stream("key", 2).await.unwrap();
-    let shown = async |secure: &Secure| {
+    let server_certificate = async |secure: &SecureNode| {
         let stream = TcpStream::connect(&secure.endpoint).await.unwrap();
         let stream = secure.tls().connect("127.0.0.1", stream).await.unwrap();
         let (_, session) = stream.get_ref();
         session.peer_certificates().unwrap()[0].to_vec()
     };
-    let first = shown(&secure).await;
-    secure.authority.issue("server", &["127.0.0.1"]);
+    let first = server_certificate(&secure).await;
+    secure.ca.issue("server", &["127.0.0.1"]);
     assert_ne!(
-        shown(&secure).await,
+        server_certificate(&secure).await,
         first,
-        "new connections see the new one"
+        "new connections should get the new certificate"
     );
     secure
         .node
         .wait_for_log("certificates have changed; new connections use the new ones");
 
-    // From now on, this client would not be let in any more; but it is connected.
-    Authority::new(Path::new(&secure.authority.file("")), "ca");
+    // This client could no longer connect, but its existing connection stays open.
+    CertificateAuthority::new(Path::new(&secure.ca.file("")), "ca");
     assert_eq!(client.put("key", "1").await.unwrap(), 2);
     let batch = watch.next().await.unwrap();
     assert_eq!(batch.revision, 2);
     let stream = TcpStream::connect(&secure.endpoint).await.unwrap();
-    let stream = connector(&secure.authority, "alice")
+    let stream = connector(&secure.ca, "alice")
         .connect("127.0.0.1", stream)
         .await;
     assert!(
         stream.is_err(),
-        "the new authority has not signed the server"
+        "the new CA has not signed the server certificate"
     );
 }
 
 #[test]
 fn a_certificate_that_expires_within_30_days_is_logged() {
-    let folder = TempDir::new().unwrap();
-    let authority = Authority::new(folder.path(), "ca");
+    let dir = TempDir::new().unwrap();
+    let ca = CertificateAuthority::new(dir.path(), "ca");
     let in_29_days = SystemTime::now() + Duration::from_secs(29 * 24 * 60 * 60);
-    authority.issue_with("server", &["127.0.0.1"], |params| {
+    ca.issue_with("server", &["127.0.0.1"], |params| {
         params.not_after = in_29_days.into();
     });
-    let flags = server_flags(&authority);
+    let flags = server_flags(&ca);
     let flags: Vec<_> = flags.iter().map(String::as_str).collect();
-    let mut node = Node::start_with(&folder.path().join("data"), &flags);
+    let mut node = Node::start_with(&dir.path().join("data"), &flags);
     let line = node.wait_for_log("a certificate expires soon");
-    assert!(line.contains(&authority.file("server.crt")), "{line}");
+    assert!(line.contains(&ca.file("server.crt")), "{line}");
 }
 
-/// Starts etcd or Holdfast with the same flags, and waits until it serves.
+/// Starts etcd or Holdfast with the same flags, and waits until it is healthy.
 fn launch(program: &Path, data_dir: &Path, endpoint: &str, flags: &[String]) -> Node {
     let metrics = format!("127.0.0.1:{}", holdfast_testkit::free_port());
     let flags = [&[format!("--listen-metrics-urls=http://{metrics}")], flags].concat();
@@ -330,45 +328,45 @@ fn launch(program: &Path, data_dir: &Path, endpoint: &str, flags: &[String]) -> 
 }
 
 #[tokio::test]
-async fn the_flags_let_in_the_same_clients_as_in_etcd() {
-    let folder = TempDir::new().unwrap();
-    let authority = Authority::new(folder.path(), "ca");
-    authority.issue("server", &["127.0.0.1"]);
-    authority.issue("good", &["good.example"]);
-    authority.issue("other", &["other.example"]);
-    authority.issue("revoked", &["good.example"]);
-    authority.issue_with("expired", &["good.example"], |params| {
+async fn tls_flags_accept_the_same_clients_as_etcd() {
+    let dir = TempDir::new().unwrap();
+    let ca = CertificateAuthority::new(dir.path(), "ca");
+    ca.issue("server", &["127.0.0.1"]);
+    ca.issue("good", &["good.example"]);
+    ca.issue("other", &["other.example"]);
+    ca.issue("revoked", &["good.example"]);
+    ca.issue_with("expired", &["good.example"], |params| {
         params.not_after = rcgen::date_time_ymd(2021, 1, 1);
     });
-    Authority::new(folder.path(), "elsewhere").issue("foreign", &["good.example"]);
-    authority.revoke("crl", &["revoked"]);
+    CertificateAuthority::new(dir.path(), "elsewhere").issue("foreign", &["good.example"]);
+    ca.revoke("crl", &["revoked"]);
     let old = Settings {
-        authorities: Some(authority.file("ca.crt").into()),
+        authorities: Some(ca.file("ca.crt").into()),
         protocol: Protocol::new("", "TLS1.2", &[]).unwrap().0,
         ..Settings::default()
     };
     let names = ["good", "other", "revoked", "expired", "foreign"];
     let mut clients: Vec<_> = names
         .iter()
-        .map(|&name| (name, connector(&authority, name)))
+        .map(|&name| (name, connector(&ca, name)))
         .collect();
-    clients.push(("nameless", connector_without(&authority)));
+    clients.push(("nameless", anonymous_connector(&ca)));
     clients.push(("old", Tls::open(old).unwrap()));
 
-    let ca = format!("--trusted-ca-file={}", authority.file("ca.crt"));
-    let crl = format!("--client-crl-file={}", authority.file("crl"));
+    let ca_flag = format!("--trusted-ca-file={}", ca.file("ca.crt"));
+    let crl = format!("--client-crl-file={}", ca.file("crl"));
     let flag = str::to_owned;
     let all = "good other revoked expired foreign nameless old";
     for (number, (flags, expected)) in [
         (vec![], all),
-        (vec![ca.clone()], "good other revoked"),
+        (vec![ca_flag.clone()], "good other revoked"),
         (
-            vec![ca.clone(), flag("--client-cert-auth")],
+            vec![ca_flag.clone(), flag("--client-cert-auth")],
             "good other revoked",
         ),
-        (vec![ca.clone(), crl], "good other"),
+        (vec![ca_flag.clone(), crl], "good other"),
         (
-            vec![ca, flag("--client-cert-allowed-hostname=good.example")],
+            vec![ca_flag, flag("--client-cert-allowed-hostname=good.example")],
             "good revoked",
         ),
         (
@@ -386,18 +384,18 @@ async fn the_flags_let_in_the_same_clients_as_in_etcd() {
     .into_iter()
     .enumerate()
     {
-        let flags = [server_flags(&authority), flags].concat();
+        let flags = [server_flags(&ca), flags].concat();
         let holdfast = PathBuf::from(env!("CARGO_BIN_EXE_holdfast-tested"));
         for (name, program) in [
             ("etcd", holdfast_testkit::tool("etcd")),
             ("holdfast", holdfast),
         ] {
             let endpoint = format!("127.0.0.1:{}", holdfast_testkit::free_port());
-            let data_dir = folder.path().join(format!("{name}-{number}"));
+            let data_dir = dir.path().join(format!("{name}-{number}"));
             let _started = launch(&program, &data_dir, &endpoint, &flags);
             let mut accepted = Vec::new();
             for (client, tls) in &clients {
-                if ask(tls, &endpoint, "/version", "").await.is_ok() {
+                if send(tls, &endpoint, "/version", "").await.is_ok() {
                     accepted.push(*client);
                 }
             }
@@ -407,44 +405,47 @@ async fn the_flags_let_in_the_same_clients_as_in_etcd() {
 }
 
 #[test]
-fn one_address_takes_both_schemes_and_a_unix_socket_serves_etcdctl() {
-    let folder = TempDir::new().unwrap();
-    let authority = Authority::new(folder.path(), "ca");
-    authority.issue("server", &["127.0.0.1"]);
+fn one_address_serves_both_schemes_and_a_unix_socket_serves_etcdctl() {
+    let dir = TempDir::new().unwrap();
+    let ca = CertificateAuthority::new(dir.path(), "ca");
+    ca.issue("server", &["127.0.0.1"]);
     let endpoint = format!("127.0.0.1:{}", holdfast_testkit::free_port());
-    let socket = format!("unix://{}", authority.file("socket"));
-    let mut flags = server_flags(&authority);
+    let socket = format!("unix://{}", ca.file("socket"));
+    let mut flags = server_flags(&ca);
     flags.extend([
         format!("--listen-client-urls=http://{endpoint},https://{endpoint},{socket}"),
         format!("--advertise-client-urls=https://{endpoint},{socket}"),
         "--host-whitelist=a.example".to_owned(),
     ]);
     let flags: Vec<_> = flags.iter().map(String::as_str).collect();
-    let node = Node::start_with(&folder.path().join("data"), &flags);
-    let ca = authority.file("ca.crt");
+    let node = Node::start_with(&dir.path().join("data"), &flags);
+    let ca_file = ca.file("ca.crt");
     let url = format!("https://{endpoint}");
-    let ways: [&[&str]; 3] = [
+    let variants: [&[&str]; 3] = [
         &["--endpoints", &endpoint],
-        &["--endpoints", &url, "--cacert", &ca],
+        &["--endpoints", &url, "--cacert", &ca_file],
         &["--endpoints", &socket],
     ];
-    for way in ways {
+    for arguments in variants {
         let mut command = Command::new(holdfast_testkit::etcdctl());
-        assert_eq!(succeeds(command.args(way).args(["put", "a", "b"])), "OK\n");
+        assert_eq!(
+            run_ok(command.args(arguments).args(["put", "a", "b"])),
+            "OK\n"
+        );
     }
-    // The list of host names is for requests without TLS only.
+    // The host whitelist applies only to plaintext requests.
     assert_eq!(plain::get(&endpoint, "/version").status, 421);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
-    let tls = connector_without(&authority);
-    let asked = runtime.unwrap().block_on(async {
-        let asked = ask(&tls, &endpoint, "/version", "").await;
-        asked
+    let tls = anonymous_connector(&ca);
+    let result = runtime.unwrap().block_on(async {
+        let result = send(&tls, &endpoint, "/version", "").await;
+        result
             .map(|(status, _)| status)
             .map_err(|error| error.to_string())
     });
-    assert_eq!(asked, Ok(200));
+    assert_eq!(result, Ok(200));
     assert!(node.terminate().success());
-    assert!(!Path::new(&authority.file("socket")).exists());
+    assert!(!Path::new(&ca.file("socket")).exists());
 }

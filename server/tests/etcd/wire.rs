@@ -1,4 +1,4 @@
-//! The client port, byte by byte and frame by frame: what no well-behaved client library would send.
+//! Byte- and frame-level tests of the client port, with input that no well-behaved client library would send.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -40,8 +40,8 @@ struct State {
 }
 
 impl Body {
-    /// A complete body.
-    fn whole(bytes: Vec<u8>) -> Self {
+    /// Returns a complete body.
+    fn complete(bytes: Vec<u8>) -> Self {
         let body = Self::default();
         body.send(bytes);
         body.close();
@@ -88,7 +88,7 @@ impl http_body::Body for Body {
 /// One HTTP/2 connection.
 struct Connection {
     requests: http2::SendRequest<Body>,
-    /// Resolves when the connection has ended, with its result.
+    /// Resolves with the connection's result when it closes.
     ended: JoinHandle<hyper::Result<()>>,
 }
 
@@ -106,7 +106,7 @@ impl Connection {
         }
     }
 
-    /// Sends a gRPC request; the future gives the answer.
+    /// Sends a gRPC request. The future resolves to the response.
     fn call(
         &mut self,
         path: &str,
@@ -123,8 +123,8 @@ impl Connection {
     }
 }
 
-/// The bytes of an answer, and `grpc-status` and `grpc-message`, from its headers or trailers.
-async fn answer(response: Response<Incoming>) -> (Bytes, String, String) {
+/// Returns the body of a response, and its `grpc-status` and `grpc-message` from the headers or trailers.
+async fn read_response(response: Response<Incoming>) -> (Bytes, String, String) {
     assert_eq!(response.status(), StatusCode::OK);
     let headers = response.headers().clone();
     let body = response.into_body().collect().await.unwrap();
@@ -137,7 +137,7 @@ async fn answer(response: Response<Incoming>) -> (Bytes, String, String) {
     (body.to_bytes(), status, message)
 }
 
-/// A message as gRPC frames it.
+/// Encodes a message with gRPC framing.
 fn framed(message: &impl Message) -> Vec<u8> {
     let mut frame = vec![0];
     frame.extend_from_slice(&u32::try_from(message.encoded_len()).unwrap().to_be_bytes());
@@ -154,32 +154,32 @@ fn put(key: &str) -> PutRequest {
 }
 
 fn start() -> (tempfile::TempDir, Node) {
-    let folder = tempfile::tempdir().unwrap();
-    let node = Node::start(&folder.path().join("data"));
-    (folder, node)
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(&dir.path().join("data"));
+    (dir, node)
 }
 
-/// Sends a request in pieces with pauses between, and returns everything that comes back.
-fn in_pieces(node: &Node, pieces: &[&[u8]]) -> Vec<u8> {
+/// Sends a request in chunks with delays in between, and returns the raw response.
+fn send_in_chunks(node: &Node, chunks: &[&[u8]]) -> Vec<u8> {
     let mut stream = TcpStream::connect(&node.endpoint).unwrap();
     stream.set_nodelay(true).unwrap();
     stream
         .set_read_timeout(Some(Duration::from_secs(10)))
         .unwrap();
-    for piece in pieces {
-        stream.write_all(piece).unwrap();
-        // Long enough for the server to look at each piece alone.
+    for chunk in chunks {
+        stream.write_all(chunk).unwrap();
+        // Long enough for the server to read each chunk separately.
         std::thread::sleep(Duration::from_millis(20));
     }
-    let mut back = Vec::new();
-    stream.read_to_end(&mut back).unwrap();
-    back
+    let mut received = Vec::new();
+    stream.read_to_end(&mut received).unwrap();
+    received
 }
 
-/// The value of a metric, by its name and some of its labels.
-fn figure(node: &Node, name: &str, labels: &[&str]) -> u64 {
+/// Returns the value of the metric with the given name and labels.
+fn metric(node: &Node, name: &str, labels: &[&str]) -> u64 {
     let request = b"GET /metrics HTTP/1.1\r\nhost: node\r\nconnection: close\r\n\r\n";
-    let text = String::from_utf8(in_pieces(node, &[request])).unwrap();
+    let text = String::from_utf8(send_in_chunks(node, &[request])).unwrap();
     let line = text.lines().find(|line| {
         line.strip_prefix(name)
             .is_some_and(|rest| rest.starts_with(['{', ' ']))
@@ -190,39 +190,39 @@ fn figure(node: &Node, name: &str, labels: &[&str]) -> u64 {
 }
 
 #[test]
-fn an_http1_request_may_arrive_in_pieces() {
-    let (_folder, node) = start();
+fn an_http1_request_may_arrive_in_chunks() {
+    let (_dir, node) = start();
     let get: [&[u8]; 4] = [
         b"G",
         b"ET /hea",
         b"lth HTTP/1.1\r\nhost: no",
         b"de\r\nconnection: close\r\n\r\n",
     ];
-    let text = String::from_utf8(in_pieces(&node, &get)).unwrap();
+    let text = String::from_utf8(send_in_chunks(&node, &get)).unwrap();
     assert!(text.starts_with("HTTP/1.1 200 OK\r\n"), "{text}");
     assert!(text.ends_with(r#"{"health":"true","reason":""}"#), "{text}");
-    // This request begins like the preface of HTTP/2.
+    // This request starts like the HTTP/2 preface.
     let put: [&[u8]; 3] = [
         b"P",
         b"UT /version HTTP/1.1\r\nhost: node\r\n",
         b"content-length: 0\r\nconnection: close\r\n\r\n",
     ];
-    let text = String::from_utf8(in_pieces(&node, &put)).unwrap();
+    let text = String::from_utf8(send_in_chunks(&node, &put)).unwrap();
     assert!(text.starts_with("HTTP/1.1 405 "), "{text}");
 }
 
 #[test]
-fn an_http2_preface_in_pieces_is_answered_with_settings() {
-    let (_folder, node) = start();
+fn http2_preface_in_chunks_gets_a_settings_frame() {
+    let (_dir, node) = start();
     let mut stream = TcpStream::connect(&node.endpoint).unwrap();
     stream.set_nodelay(true).unwrap();
     stream
         .set_read_timeout(Some(Duration::from_secs(10)))
         .unwrap();
     let settings = &[0, 0, 0, 4, 0, 0, 0, 0, 0];
-    let pieces: [&[u8]; 4] = [b"PR", b"I * HTTP/2.0\r\n\r\n", b"SM\r\n\r\n", settings];
-    for piece in pieces {
-        stream.write_all(piece).unwrap();
+    let chunks: [&[u8]; 4] = [b"PR", b"I * HTTP/2.0\r\n\r\n", b"SM\r\n\r\n", settings];
+    for chunk in chunks {
+        stream.write_all(chunk).unwrap();
         std::thread::sleep(Duration::from_millis(20));
     }
     let mut head = [0; 9];
@@ -232,14 +232,18 @@ fn an_http2_preface_in_pieces_is_answered_with_settings() {
 
 #[tokio::test]
 async fn grpc_and_http_share_a_port_and_even_a_connection() {
-    let (_folder, node) = start();
+    let (_dir, node) = start();
     let mut connection = Connection::new(&node).await;
-    let written = connection.call("/etcdserverpb.KV/Put", &[], Body::whole(framed(&put("a"))));
+    let written = connection.call(
+        "/etcdserverpb.KV/Put",
+        &[],
+        Body::complete(framed(&put("a"))),
+    );
     let version = Request::get("http://node/version")
-        .body(Body::whole(Vec::new()))
+        .body(Body::complete(Vec::new()))
         .unwrap();
     let version = connection.requests.send_request(version);
-    let (message, status, _) = answer(written.await.unwrap()).await;
+    let (message, status, _) = read_response(written.await.unwrap()).await;
     assert_eq!(status, "0");
     let message = PutResponse::decode(message.slice(5..)).unwrap();
     assert_eq!(message.header.unwrap().revision, 2);
@@ -250,8 +254,8 @@ async fn grpc_and_http_share_a_port_and_even_a_connection() {
 }
 
 #[tokio::test]
-async fn bad_calls_are_refused_and_their_connection_stays_open() {
-    let (_folder, node) = start();
+async fn bad_calls_are_rejected_and_their_connection_stays_open() {
+    let (_dir, node) = start();
     let mut connection = Connection::new(&node).await;
     let mut compressed = framed(&put("a"));
     compressed[0] = 1;
@@ -324,58 +328,69 @@ async fn bad_calls_are_refused_and_their_connection_stays_open() {
         ),
     ];
     for (path, body, code, text) in table {
-        let response = connection.call(path, &[], Body::whole(body)).await.unwrap();
-        let (message, status, told) = answer(response).await;
-        assert_eq!((status.as_str(), told.as_str()), (code, text), "{path}");
+        let response = connection
+            .call(path, &[], Body::complete(body))
+            .await
+            .unwrap();
+        let (message, status, error_message) = read_response(response).await;
+        assert_eq!(
+            (status.as_str(), error_message.as_str()),
+            (code, text),
+            "{path}"
+        );
         assert!(message.is_empty());
     }
     let get = Request::get("http://node/etcdserverpb.KV/Put")
         .header("content-type", "application/grpc")
-        .body(Body::whole(Vec::new()))
+        .body(Body::complete(Vec::new()))
         .unwrap();
-    let refused = connection.requests.send_request(get).await.unwrap();
-    assert_eq!(refused.status(), StatusCode::METHOD_NOT_ALLOWED);
+    let rejected = connection.requests.send_request(get).await.unwrap();
+    assert_eq!(rejected.status(), StatusCode::METHOD_NOT_ALLOWED);
 
-    let fine = connection.call("/etcdserverpb.KV/Put", &[], Body::whole(framed(&put("a"))));
-    let (message, status, _) = answer(fine.await.unwrap()).await;
+    let fine = connection.call(
+        "/etcdserverpb.KV/Put",
+        &[],
+        Body::complete(framed(&put("a"))),
+    );
+    let (message, status, _) = read_response(fine.await.unwrap()).await;
     assert_eq!(status, "0");
     let message = PutResponse::decode(message.slice(5..)).unwrap();
     assert_eq!(
         message.header.unwrap().revision,
         2,
-        "nothing of all that was written"
+        "no invalid request should have been applied"
     );
 }
 
 #[tokio::test]
 async fn an_incomplete_request_fails_at_the_clients_deadline() {
-    let (_folder, node) = start();
+    let (_dir, node) = start();
     let mut connection = Connection::new(&node).await;
     let body = Body::default();
     body.send(framed(&put("a"))[..4].to_vec());
-    let began = Instant::now();
+    let started = Instant::now();
     let call = connection.call("/etcdserverpb.KV/Put", &[("grpc-timeout", "200m")], body);
-    let (_, status, text) = answer(call.await.unwrap()).await;
+    let (_, status, text) = read_response(call.await.unwrap()).await;
     assert_eq!(
         (status.as_str(), text.as_str()),
         ("4", "context deadline exceeded")
     );
-    assert!(began.elapsed() >= Duration::from_millis(200));
+    assert!(started.elapsed() >= Duration::from_millis(200));
 }
 
 #[tokio::test]
 async fn a_put_on_a_slow_disk_fails_at_the_clients_deadline() {
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
-    // The first start makes files: its syncs are not to be delayed.
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
+    // The first start creates files. Its syncs must not be delayed.
     assert!(Node::start(&data).terminate().success());
     let wrapper = traced("inject=fdatasync:delay_enter=2000000:when=30+");
     let node = Node::start_under(&wrapper, &data, &[]);
     let mut connection = Connection::new(&node).await;
     for _ in 0..40 {
-        let body = Body::whole(framed(&put("a")));
+        let body = Body::complete(framed(&put("a")));
         let call = connection.call("/etcdserverpb.KV/Put", &[("grpc-timeout", "300m")], body);
-        let (_, status, text) = answer(call.await.unwrap()).await;
+        let (_, status, text) = read_response(call.await.unwrap()).await;
         if status != "0" {
             assert_eq!(
                 (status.as_str(), text.as_str()),
@@ -388,8 +403,8 @@ async fn a_put_on_a_slow_disk_fails_at_the_clients_deadline() {
 }
 
 #[tokio::test]
-async fn a_stopping_node_answers_open_calls_and_closes_connections_cleanly() {
-    let (_folder, mut node) = start();
+async fn shutdown_completes_in_flight_calls_and_closes_connections_cleanly() {
+    let (_dir, mut node) = start();
     let mut connection = Connection::new(&node).await;
     let body = Body::default();
     let (first, rest) = {
@@ -399,10 +414,14 @@ async fn a_stopping_node_answers_open_calls_and_closes_connections_cleanly() {
     };
     body.send(first);
     let call = tokio::spawn(connection.call("/etcdserverpb.KV/Put", &[], body.clone()));
-    // A second call on the same connection shows that the first one's headers were read.
-    let (_, status, _) = answer(
+    // A second call on the same connection proves that the first one's headers were read.
+    let (_, status, _) = read_response(
         connection
-            .call("/etcdserverpb.KV/Put", &[], Body::whole(framed(&put("a"))))
+            .call(
+                "/etcdserverpb.KV/Put",
+                &[],
+                Body::complete(framed(&put("a"))),
+            )
             .await
             .unwrap(),
     )
@@ -413,11 +432,11 @@ async fn a_stopping_node_answers_open_calls_and_closes_connections_cleanly() {
     node.wait_for_log("received signal; shutting down");
     body.send(rest);
     body.close();
-    let (message, status, text) = answer(call.await.unwrap().unwrap()).await;
+    let (message, status, text) = read_response(call.await.unwrap().unwrap()).await;
     assert_eq!((status.as_str(), text.as_str()), ("0", ""));
     let message = PutResponse::decode(message.slice(5..)).unwrap();
     assert_eq!(message.header.unwrap().revision, 3);
-    // Only GOAWAY without an error ends a client's connection with success.
+    // The connection only closes successfully after a GOAWAY without an error.
     let ended = tokio::time::timeout(Duration::from_secs(10), connection.ended).await;
     ended.unwrap().unwrap().unwrap();
     let after = connection
@@ -430,7 +449,7 @@ async fn a_stopping_node_answers_open_calls_and_closes_connections_cleanly() {
 
 #[tokio::test]
 async fn every_call_is_counted_when_it_begins_and_when_it_ends() {
-    let (_folder, node) = start();
+    let (_dir, node) = start();
     let mut connection = Connection::new(&node).await;
     let count = |name: &str, method: &str, code: &str| {
         let method = format!("grpc_method=\"{method}\"");
@@ -441,7 +460,7 @@ async fn every_call_is_counted_when_it_begins_and_when_it_ends() {
         } else {
             &labels[..1]
         };
-        figure(&node, &format!("grpc_server_{name}_total"), labels)
+        metric(&node, &format!("grpc_server_{name}_total"), labels)
     };
     let create = WatchRequest {
         request_union: Some(RequestUnion::CreateRequest(WatchCreateRequest {
@@ -456,69 +475,77 @@ async fn every_call_is_counted_when_it_begins_and_when_it_ends() {
     let responses = async |watch: &mut Incoming, until: u64| {
         while count("msg_sent", "Watch\",grpc_service=\"etcdserverpb.Watch", "") < until {
             let frame = tokio::time::timeout(Duration::from_secs(10), watch.frame()).await;
-            let frame = frame.expect("a response comes").unwrap().unwrap();
+            let frame = frame.expect("a response should arrive").unwrap().unwrap();
             assert!(frame.is_data());
         }
     };
     responses(&mut watch, 2).await;
-    let (_, status, _) = answer(
+    let (_, status, _) = read_response(
         connection
-            .call("/etcdserverpb.KV/Put", &[], Body::whole(framed(&put("a"))))
+            .call(
+                "/etcdserverpb.KV/Put",
+                &[],
+                Body::complete(framed(&put("a"))),
+            )
             .await
             .unwrap(),
     )
     .await;
     assert_eq!(status, "0");
     responses(&mut watch, 4).await;
-    let of_watch = "Watch\",grpc_service=\"etcdserverpb.Watch";
-    assert_eq!(count("started", of_watch, ""), 1);
-    assert_eq!(count("msg_received", of_watch, ""), 2);
-    assert_eq!(count("handled", of_watch, "Canceled"), 0, "it still runs");
+    let watch_labels = "Watch\",grpc_service=\"etcdserverpb.Watch";
+    assert_eq!(count("started", watch_labels, ""), 1);
+    assert_eq!(count("msg_received", watch_labels, ""), 2);
     assert_eq!(
-        figure(&node, "etcd_debugging_mvcc_watch_stream_total", &[]),
+        count("handled", watch_labels, "Canceled"),
+        0,
+        "the watch should still be open"
+    );
+    assert_eq!(
+        metric(&node, "etcd_debugging_mvcc_watch_stream_total", &[]),
         1
     );
-    assert_eq!(figure(&node, "etcd_debugging_mvcc_watcher_total", &[]), 2);
-    assert_eq!(figure(&node, "etcd_debugging_mvcc_events_total", &[]), 2);
-    assert!(figure(&node, "holdfast_memory_bytes", &["ring"]) > 0);
-    assert!(figure(&node, "holdfast_memory_bytes", &["log_tail"]) > 0);
+    assert_eq!(metric(&node, "etcd_debugging_mvcc_watcher_total", &[]), 2);
+    assert_eq!(metric(&node, "etcd_debugging_mvcc_events_total", &[]), 2);
+    assert!(metric(&node, "holdfast_memory_bytes", &["ring"]) > 0);
+    assert!(metric(&node, "holdfast_memory_bytes", &["log_tail"]) > 0);
 
-    // The client drops the watch: its stream is reset once nothing holds it.
+    // Drop the watch. Its stream is reset once no handle to it remains.
     drop(watch);
     body.close();
     let until = async |method: &str, code: &str| {
-        let what = format!("{method} to end as {code}");
-        eventually_async(&what, async || count("handled", method, code) > 0).await;
+        let description = format!("{method} to end as {code}");
+        eventually_async(&description, async || count("handled", method, code) > 0).await;
     };
-    until(of_watch, "Canceled").await;
+    until(watch_labels, "Canceled").await;
 
     let health = connection.call(
         "/grpc.health.v1.Health/Watch",
         &[],
-        Body::whole(framed(&HealthCheckRequest::default())),
+        Body::complete(framed(&HealthCheckRequest::default())),
     );
     let mut health = health.await.unwrap().into_body();
     health.frame().await.unwrap().unwrap();
-    let of_health = "Watch\",grpc_service=\"grpc.health.v1.Health";
-    assert_eq!(count("started", of_health, ""), 1);
-    assert_eq!(count("msg_sent", of_health, ""), 1);
-    assert_eq!(count("handled", of_health, "OK"), 0);
+    let health_labels = "Watch\",grpc_service=\"grpc.health.v1.Health";
+    assert_eq!(count("started", health_labels, ""), 1);
+    assert_eq!(count("msg_sent", health_labels, ""), 1);
+    assert_eq!(count("handled", health_labels, "OK"), 0);
     drop(health);
-    until(of_health, "Canceled").await;
+    until(health_labels, "Canceled").await;
 
-    let refused = connection.call(
+    let rejected = connection.call(
         "/etcdserverpb.Maintenance/Downgrade",
         &[],
-        Body::whole(framed(&DowngradeRequest::default())),
+        Body::complete(framed(&DowngradeRequest::default())),
     );
-    answer(refused.await.unwrap()).await;
+    read_response(rejected.await.unwrap()).await;
     assert_eq!(count("started", "Downgrade", ""), 1);
     assert_eq!(count("handled", "Downgrade", "InvalidArgument"), 1);
 }
 
 #[tokio::test]
 async fn requests_add_no_labels_to_the_metrics() {
-    let (_folder, node) = start();
+    let (_dir, node) = start();
     let mut connection = Connection::new(&node).await;
     let count = || {
         let metrics = holdfast_testkit::http::get(&node.endpoint, "/metrics").body;
@@ -529,9 +556,9 @@ async fn requests_add_no_labels_to_the_metrics() {
     for number in 0..300 {
         let forged = format!("forged-{number}");
         let headers = [("user-agent", &*forged), ("client-api-version", &*forged)];
-        let body = Body::whole(framed(&put("a")));
+        let body = Body::complete(framed(&put("a")));
         let call = connection.call(&format!("/{forged}/Call"), &headers, body);
-        assert_eq!(answer(call.await.unwrap()).await.1, "12");
+        assert_eq!(read_response(call.await.unwrap()).await.1, "12");
         let page = holdfast_testkit::http::get(&node.endpoint, &format!("/{forged}"));
         assert_eq!(page.status, 404);
     }
@@ -540,7 +567,7 @@ async fn requests_add_no_labels_to_the_metrics() {
 
 #[tokio::test]
 async fn operations_are_counted_in_single_calls_and_in_transactions() {
-    let (_folder, node) = start();
+    let (_dir, node) = start();
     let mut connection = Connection::new(&node).await;
     let range = || RangeRequest {
         key: "a".into(),
@@ -577,13 +604,13 @@ async fn operations_are_counted_in_single_calls_and_in_transactions() {
     ];
     for (method, body) in calls {
         let path = format!("/etcdserverpb.KV/{method}");
-        let response = connection.call(&path, &[], Body::whole(body)).await;
-        assert_eq!(answer(response.unwrap()).await.1, "0", "{method}");
+        let response = connection.call(&path, &[], Body::complete(body)).await;
+        assert_eq!(read_response(response.unwrap()).await.1, "0", "{method}");
     }
     for (operation, count) in [("put", 2), ("range", 5), ("delete", 1), ("txn", 2)] {
         let name = format!("etcd_mvcc_{operation}_total");
         // A second scrape must not count the operations again.
-        figure(&node, &name, &[]);
-        assert_eq!(figure(&node, &name, &[]), count, "{name}");
+        metric(&node, &name, &[]);
+        assert_eq!(metric(&node, &name, &[]), count, "{name}");
     }
 }

@@ -1,4 +1,4 @@
-//! `holdfast dump state` on folders of stopped, running and damaged nodes.
+//! `holdfast dump state` on the data directories of stopped, running and corrupted nodes.
 
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -24,7 +24,7 @@ fn dump(data: &Path, flags: &[&str]) -> (bool, String, String) {
     )
 }
 
-/// The lines of one kind.
+/// Returns the JSON lines of one kind.
 fn lines(data: &Path, flags: &[&str], kind: &str) -> Vec<Value> {
     let (succeeded, output, error) = dump(data, &[flags, &["--json"]].concat());
     assert!(succeeded, "{error}");
@@ -35,12 +35,13 @@ fn lines(data: &Path, flags: &[&str], kind: &str) -> Vec<Value> {
         .collect()
 }
 
-/// A stopped node's folder: keys `a` (three versions, compacted to the second) and `b\0` (deleted), values `secret`.
-fn filled(data: &Path) {
+/// Creates a data directory with the keys `a` (three versions, compacted to the second) and `b\0` (deleted). All values
+/// are `secret`.
+fn populate(data: &Path) {
     let node = Node::start(data);
     let call = |path: &str, request: Value| {
-        let answer = post(&node.endpoint, path, &request.to_string());
-        assert_eq!(answer.status, 200, "{answer:?}");
+        let response = post(&node.endpoint, path, &request.to_string());
+        assert_eq!(response.status, 200, "{response:?}");
     };
     let put = |key: &str| call("/v3/kv/put", json!({"key": key, "value": "c2VjcmV0"}));
     for key in ["YQ==", "YQ==", "YgA=", "YQ=="] {
@@ -53,9 +54,9 @@ fn filled(data: &Path) {
 
 #[test]
 fn the_dump_prints_the_state_of_a_stopped_node_after_a_summary() {
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
-    filled(&data);
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
+    populate(&data);
     let before = listing(&data);
 
     let (succeeded, output, error) = dump(&data, &[]);
@@ -67,7 +68,10 @@ fn the_dump_prints_the_state_of_a_stopped_node_after_a_summary() {
     }
     assert!(first.contains("member_table"), "{first}");
     assert!(output.contains("\nlive keys  count 1\n"), "{output}");
-    assert!(!output.contains("secret"), "values are not shown unasked");
+    assert!(
+        !output.contains("secret"),
+        "values should be hidden by default"
+    );
     assert!(dump(&data, &["--values"]).1.contains("value \"secret\""));
 
     let live = lines(&data, &[], "tip");
@@ -103,14 +107,14 @@ fn the_dump_prints_the_state_of_a_stopped_node_after_a_summary() {
 
     assert_eq!(listing(&data), before, "nothing is changed");
     let node = Node::start(&data);
-    let answer = post(&node.endpoint, "/v3/kv/range", r#"{"key":"YQ=="}"#);
-    assert!(answer.body.contains("c2VjcmV0"), "{answer:?}");
+    let response = post(&node.endpoint, "/v3/kv/range", r#"{"key":"YQ=="}"#);
+    assert!(response.body.contains("c2VjcmV0"), "{response:?}");
 }
 
-/// All files with their sizes.
-fn listing(folder: &Path) -> Vec<(String, u64)> {
+/// Lists all files with their sizes.
+fn listing(dir: &Path) -> Vec<(String, u64)> {
     let mut files = Vec::new();
-    for entry in fs::read_dir(folder).unwrap().map(Result::unwrap) {
+    for entry in fs::read_dir(dir).unwrap().map(Result::unwrap) {
         if entry.file_type().unwrap().is_dir() {
             files.extend(listing(&entry.path()));
         } else {
@@ -123,9 +127,9 @@ fn listing(folder: &Path) -> Vec<(String, u64)> {
 }
 
 #[test]
-fn a_folder_in_use_or_without_data_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
+fn dump_rejects_a_locked_or_missing_data_dir() {
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
     let (succeeded, _, error) = dump(&data, &[]);
     assert!(!succeeded && error.contains("no data folder at"), "{error}");
     let node = Node::start(&data);
@@ -139,11 +143,11 @@ fn a_folder_in_use_or_without_data_is_refused() {
 }
 
 #[test]
-fn the_dump_reports_damage_and_prints_everything_that_can_be_read() {
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
-    filled(&data);
-    let (_, whole, _) = dump(&data, &["--json"]);
+fn dump_reports_corruption_and_prints_all_readable_data() {
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
+    populate(&data);
+    let (_, original, _) = dump(&data, &["--json"]);
     let is_table = |path: &std::path::PathBuf| path.extension().is_some_and(|kind| kind == "sst");
     let tables = fs::read_dir(data.join("member/db")).unwrap();
     let tables: Vec<_> = tables
@@ -166,18 +170,21 @@ fn the_dump_reports_damage_and_prints_everything_that_can_be_read() {
         file.write_all_at(&byte, 20).unwrap();
         assert!(!succeeded, "{output}");
         assert!(error.contains("damaged places"), "{error}");
-        let is_damage = |line: &&str| line.contains(r#""damage":true"#);
-        let damages: Vec<_> = output.lines().filter(is_damage).collect();
+        let is_corruption = |line: &&str| line.contains(r#""damage":true"#);
+        let corruptions: Vec<_> = output.lines().filter(is_corruption).collect();
         assert!(
-            damages.iter().any(|line| line.contains(".sst")),
-            "{damages:?}"
+            corruptions.iter().any(|line| line.contains(".sst")),
+            "{corruptions:?}"
         );
         assert!(
-            output.lines().count() > damages.len() + 4,
-            "the rest is there: {output}"
+            output.lines().count() > corruptions.len() + 4,
+            "the readable data should be printed: {output}"
         );
         found += 1;
     }
-    assert!(found >= 4, "a table of each family, but there were {found}");
-    assert_eq!(dump(&data, &["--json"]), (true, whole, String::new()));
+    assert!(
+        found >= 4,
+        "expected a table per column family, found {found}"
+    );
+    assert_eq!(dump(&data, &["--json"]), (true, original, String::new()));
 }

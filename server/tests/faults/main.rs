@@ -1,9 +1,10 @@
-//! One node with a disk that is full, damaged or slow: never a wrong answer, and a message that says what to do.
+//! Single-node tests with a full, corrupted or slow disk. The node never returns wrong data, and its errors are
+//! actionable.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
-mod damage;
+mod corruption;
 mod disk;
 mod disk_full;
 mod dump_state;
-mod installed;
+mod snapshot_install;

@@ -34,25 +34,25 @@ import (
 const (
 	// How long a single call may take.
 	callTimeout = 5 * time.Second
-	// How long to wait for something that must happen.
-	patience = 30 * time.Second
-	// The number of an object that was deleted.
+	// How long to wait for an expected condition.
+	waitTimeout = 30 * time.Second
+	// The counter value that stands for a deleted object.
 	gone = "gone"
-	// The last object, which tells the watch that this is all, has a name that begins with this.
-	last = "last"
+	// The name prefix of the sentinel object that marks the end of the watch.
+	sentinelPrefix = "last"
 )
 
-// A way to objects. Each object has a number, which begins at 1. Changes return the new number.
-type way interface {
+// An object store. Each object has a counter that starts at 1. Changes return the new value.
+type backend interface {
 	create(ctx context.Context, name string) (string, error)
-	// Adds one to the number, also if others do so at the same time.
+	// Increments the counter atomically.
 	add(ctx context.Context, name string) (string, error)
 	remove(ctx context.Context, name string) (string, error)
 	list(ctx context.Context) (runtime.Object, error)
 	watch(ctx context.Context, options metav1.ListOptions) (watch.Interface, error)
 }
 
-func addOne(object metav1.Object) string {
+func increment(object metav1.Object) string {
 	// A new object has no number yet.
 	number, _ := strconv.Atoi(object.GetAnnotations()["number"])
 	next := strconv.Itoa(number + 1)
@@ -60,81 +60,81 @@ func addOne(object metav1.Object) string {
 	return next
 }
 
-// The storage package of kube-apiserver.
-type throughStorage struct{ store storage.Interface }
+// A backend that uses kube-apiserver's storage package.
+type storageBackend struct{ store storage.Interface }
 
 func key(name string) string { return "/pods/default/" + name }
 
-func (way throughStorage) create(ctx context.Context, name string) (string, error) {
+func (backend storageBackend) create(ctx context.Context, name string) (string, error) {
 	pod := &example.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: "default"}}
-	number := addOne(pod)
-	return number, way.store.Create(ctx, key(name), pod, nil, 0)
+	number := increment(pod)
+	return number, backend.store.Create(ctx, key(name), pod, nil, 0)
 }
 
-func (way throughStorage) add(ctx context.Context, name string) (string, error) {
+func (backend storageBackend) add(ctx context.Context, name string) (string, error) {
 	var number string
-	err := way.store.GuaranteedUpdate(ctx, key(name), &example.Pod{}, false, nil,
+	err := backend.store.GuaranteedUpdate(ctx, key(name), &example.Pod{}, false, nil,
 		storage.SimpleUpdate(func(object runtime.Object) (runtime.Object, error) {
-			number = addOne(object.(*example.Pod))
+			number = increment(object.(*example.Pod))
 			return object, nil
 		}), nil)
 	return number, err
 }
 
-func (way throughStorage) remove(ctx context.Context, name string) (string, error) {
-	return gone, way.store.Delete(ctx, key(name), &example.Pod{}, nil, storage.ValidateAllObjectFunc, nil, storage.DeleteOptions{})
+func (backend storageBackend) remove(ctx context.Context, name string) (string, error) {
+	return gone, backend.store.Delete(ctx, key(name), &example.Pod{}, nil, storage.ValidateAllObjectFunc, nil, storage.DeleteOptions{})
 }
 
-func (way throughStorage) list(ctx context.Context) (runtime.Object, error) {
+func (backend storageBackend) list(ctx context.Context) (runtime.Object, error) {
 	pods := &example.PodList{}
 	options := storage.ListOptions{Predicate: storage.Everything, Recursive: true}
-	return pods, way.store.GetList(ctx, "/pods/", options, pods)
+	return pods, backend.store.GetList(ctx, "/pods/", options, pods)
 }
 
-func (way throughStorage) watch(ctx context.Context, options metav1.ListOptions) (watch.Interface, error) {
-	return way.store.Watch(ctx, "/pods/", storage.ListOptions{
+func (backend storageBackend) watch(ctx context.Context, options metav1.ListOptions) (watch.Interface, error) {
+	return backend.store.Watch(ctx, "/pods/", storage.ListOptions{
 		ResourceVersion: options.ResourceVersion, Predicate: storage.Everything, Recursive: true,
 	})
 }
 
-// A whole kube-apiserver.
-type throughServer struct{ secrets corev1client.SecretInterface }
+// A backend that uses a complete kube-apiserver.
+type serverBackend struct{ secrets corev1client.SecretInterface }
 
-func (way throughServer) create(ctx context.Context, name string) (string, error) {
+func (backend serverBackend) create(ctx context.Context, name string) (string, error) {
 	secret := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: name}}
-	number := addOne(secret)
-	_, err := way.secrets.Create(ctx, secret, metav1.CreateOptions{})
+	number := increment(secret)
+	_, err := backend.secrets.Create(ctx, secret, metav1.CreateOptions{})
 	return number, err
 }
 
-func (way throughServer) add(ctx context.Context, name string) (string, error) {
+func (backend serverBackend) add(ctx context.Context, name string) (string, error) {
 	var number string
 	err := retry.RetryOnConflict(retry.DefaultRetry, func() error {
-		secret, err := way.secrets.Get(ctx, name, metav1.GetOptions{})
+		secret, err := backend.secrets.Get(ctx, name, metav1.GetOptions{})
 		if err != nil {
 			return err
 		}
-		number = addOne(secret)
-		_, err = way.secrets.Update(ctx, secret, metav1.UpdateOptions{})
+		number = increment(secret)
+		_, err = backend.secrets.Update(ctx, secret, metav1.UpdateOptions{})
 		return err
 	})
 	return number, err
 }
 
-func (way throughServer) remove(ctx context.Context, name string) (string, error) {
-	return gone, way.secrets.Delete(ctx, name, metav1.DeleteOptions{})
+func (backend serverBackend) remove(ctx context.Context, name string) (string, error) {
+	return gone, backend.secrets.Delete(ctx, name, metav1.DeleteOptions{})
 }
 
-func (way throughServer) list(ctx context.Context) (runtime.Object, error) {
-	return way.secrets.List(ctx, metav1.ListOptions{})
+func (backend serverBackend) list(ctx context.Context) (runtime.Object, error) {
+	return backend.secrets.List(ctx, metav1.ListOptions{})
 }
 
-func (way throughServer) watch(ctx context.Context, options metav1.ListOptions) (watch.Interface, error) {
-	return way.secrets.Watch(ctx, options)
+func (backend serverBackend) watch(ctx context.Context, options metav1.ListOptions) (watch.Interface, error) {
+	return backend.secrets.Watch(ctx, options)
 }
 
 func TestChangesThroughStorage(t *testing.T) {
-	testChanges(t, throughStorage{open(t, "/changes")})
+	testChanges(t, storageBackend{open(t, "/changes")})
 }
 
 func TestChangesThroughServer(t *testing.T) {
@@ -142,41 +142,41 @@ func TestChangesThroughServer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Without a limit.
+	// Disable rate limiting.
 	config.QPS = -1
 	client, err := kubernetes.NewForConfig(config)
 	if err != nil {
 		t.Fatal(err)
 	}
-	testChanges(t, throughServer{client.CoreV1().Secrets("default")})
+	testChanges(t, serverBackend{client.CoreV1().Secrets("default")})
 }
 
-// Changes objects until standard input ends, while somebody kills members of the cluster. No acknowledged change may be
-// lost, none may happen twice, and a watch must tell of each once and in order.
-func testChanges(t *testing.T, way way) {
-	state, revision := read(t, way)
+// Changes objects until stdin is closed, while the caller kills cluster members. No acknowledged change may be lost
+// or applied twice, and a watch must deliver each one once and in order.
+func testChanges(t *testing.T, backend backend) {
+	state, revision := read(t, backend)
 	watcher, err := watchtools.NewRetryWatcherWithContext(t.Context(), strconv.Itoa(revision),
-		&cache.ListWatch{WatchFuncWithContext: way.watch})
+		&cache.ListWatch{WatchFuncWithContext: backend.watch})
 	if err != nil {
 		t.Fatal(err)
 	}
 	var events []event
 	var failure error
-	isOver := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
-		defer close(isOver)
-		events, failure = listen(watcher)
+		defer close(done)
+		events, failure = collectEvents(watcher)
 	}()
 
-	acknowledged := write(t, way)
-	found, end := read(t, way)
-	insist(t, func(ctx context.Context) error {
-		// If it fails, it may have happened all the same, so the next try needs another name.
-		_, err := way.create(ctx, fmt.Sprint(last, time.Now().UnixNano()))
+	acknowledged := write(t, backend)
+	found, end := read(t, backend)
+	retryCall(t, func(ctx context.Context) error {
+		// A failed create may still have been applied, so each attempt needs a new name.
+		_, err := backend.create(ctx, fmt.Sprint(sentinelPrefix, time.Now().UnixNano()))
 		return err
 	})
-	defer time.AfterFunc(patience, watcher.Stop).Stop()
-	<-isOver
+	defer time.AfterFunc(waitTimeout, watcher.Stop).Stop()
+	<-done
 	if failure != nil {
 		t.Fatal(failure)
 	}
@@ -184,7 +184,7 @@ func testChanges(t *testing.T, way way) {
 	times := map[string]int{}
 	for _, event := range events {
 		if event.revision <= revision {
-			t.Errorf("the watch told of %v after revision %d", event, revision)
+			t.Errorf("the watch delivered %v after revision %d", event, revision)
 		}
 		revision = event.revision
 		times[event.change]++
@@ -205,10 +205,10 @@ func testChanges(t *testing.T, way way) {
 	}
 	for _, change := range acknowledged {
 		if times[change] == 0 {
-			t.Errorf("%q was acknowledged, but the watch did not tell of it", change)
+			t.Errorf("%q was acknowledged, but the watch did not deliver it", change)
 		}
 	}
-	// Leave only what differs.
+	// Keep only the differences.
 	maps.DeleteFunc(found, func(name, number string) bool {
 		if state[name] != number {
 			return false
@@ -217,33 +217,33 @@ func testChanges(t *testing.T, way way) {
 		return true
 	})
 	if len(found)+len(state) > 0 {
-		t.Errorf("a list has %v, but by what the watch told it should have %v", found, state)
+		t.Errorf("a list has %v, but according to the watch it should have %v", found, state)
 	}
 	t.Logf("%d changes were acknowledged, %d happened", len(acknowledged), len(events))
 }
 
-// Something that a watch told of. A change is a name and a number.
+// A watch event. A change is a name and a counter value.
 type event struct {
 	revision int
 	change   string
 }
 
-// Collects what a watch tells, up to the last object.
-func listen(watcher watch.Interface) ([]event, error) {
+// Collects watch events up to the sentinel object.
+func collectEvents(watcher watch.Interface) ([]event, error) {
 	var events []event
-	for told := range watcher.ResultChan() {
-		if told.Type == watch.Error {
-			return nil, fmt.Errorf("the watch ended: %w", apierrors.FromObject(told.Object))
+	for received := range watcher.ResultChan() {
+		if received.Type == watch.Error {
+			return nil, fmt.Errorf("the watch ended: %w", apierrors.FromObject(received.Object))
 		}
-		object, err := meta.Accessor(told.Object)
+		object, err := meta.Accessor(received.Object)
 		if err != nil {
 			return nil, err
 		}
-		if strings.HasPrefix(object.GetName(), last) {
+		if strings.HasPrefix(object.GetName(), sentinelPrefix) {
 			return events, nil
 		}
 		number := object.GetAnnotations()["number"]
-		if told.Type == watch.Deleted {
+		if received.Type == watch.Deleted {
 			number = gone
 		}
 		revision, err := strconv.Atoi(object.GetResourceVersion())
@@ -252,18 +252,18 @@ func listen(watcher watch.Interface) ([]event, error) {
 		}
 		events = append(events, event{revision, object.GetName() + " " + number})
 	}
-	return nil, errors.New("the watch ended before it had told of everything")
+	return nil, errors.New("the watch ended before the sentinel object")
 }
 
-// Changes objects until standard input ends. Returns the changes that were acknowledged.
-func write(t *testing.T, way way) []string {
-	var isOver atomic.Bool
+// Changes objects until stdin is closed. Returns the acknowledged changes.
+func write(t *testing.T, backend backend) []string {
+	var done atomic.Bool
 	go func() {
 		_, _ = io.Copy(io.Discard, os.Stdin)
-		isOver.Store(true)
+		done.Store(true)
 	}()
-	insist(t, func(ctx context.Context) error {
-		_, err := way.create(ctx, "shared")
+	retryCall(t, func(ctx context.Context) error {
+		_, err := backend.create(ctx, "shared")
 		return err
 	})
 	acknowledged := make([][]string, 4)
@@ -274,22 +274,22 @@ func write(t *testing.T, way way) []string {
 			defer cancel()
 			number, err := change(ctx, name)
 			if err != nil {
-				// It may have happened all the same. There may be no leader for a moment.
+				// It may still have been applied. An election may be in progress.
 				time.Sleep(20 * time.Millisecond)
 				return
 			}
 			acknowledged[writer] = append(acknowledged[writer], name+" "+number)
 		}
 		writers.Go(func() {
-			for turn := 0; !isOver.Load(); turn++ {
+			for turn := 0; !done.Load(); turn++ {
 				name := fmt.Sprintf("%d-%d", writer, turn)
-				try(name, way.create)
-				try(name, way.add)
-				try("shared", way.add)
+				try(name, backend.create)
+				try(name, backend.add)
+				try("shared", backend.add)
 				if turn%4 != 0 {
-					try(name, way.remove)
+					try(name, backend.remove)
 				}
-				// Others need the machine, too.
+				// Leave CPU time for other processes.
 				time.Sleep(time.Millisecond)
 			}
 		})
@@ -299,10 +299,10 @@ func write(t *testing.T, way way) []string {
 }
 
 // Lists all objects with their numbers. Also returns the revision of the list.
-func read(t *testing.T, way way) (numbers map[string]string, revision int) {
+func read(t *testing.T, backend backend) (numbers map[string]string, revision int) {
 	t.Helper()
-	insist(t, func(ctx context.Context) error {
-		list, err := way.list(ctx)
+	retryCall(t, func(ctx context.Context) error {
+		list, err := backend.list(ctx)
 		if err != nil {
 			return err
 		}
@@ -326,10 +326,10 @@ func read(t *testing.T, way way) (numbers map[string]string, revision int) {
 	return numbers, revision
 }
 
-// Repeats a call that may fail for a moment.
-func insist(t *testing.T, call func(context.Context) error) {
+// Retries a call that may fail temporarily.
+func retryCall(t *testing.T, call func(context.Context) error) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(100 * time.Millisecond) {
 		ctx, cancel := context.WithTimeout(t.Context(), callTimeout)
 		err := call(ctx)
 		cancel()

@@ -1,7 +1,7 @@
-// Package kubeapiserver does with a cluster what kube-apiserver does: through its storage package, or through a whole
-// server. `.ci/tools.sh clients` builds it as the program kube-apiserver-check, and cargo's tests run that:
+// Package kubeapiserver runs kube-apiserver's workload against a cluster, through its storage package or a complete
+// server. `.ci/tools.sh clients` builds it as kube-apiserver-check, which the Rust tests run:
 //
-//	ENDPOINTS=https://..,https://.. PKI=folder kube-apiserver-check -test.run=TestStorage
+//	ENDPOINTS=https://..,https://.. PKI=dir kube-apiserver-check -test.run=TestStorage
 package kubeapiserver
 
 import (
@@ -23,7 +23,7 @@ import (
 	upstream "k8s.io/apiserver/pkg/storage/testing"
 )
 
-// Opens the storage of one kind of object as kube-apiserver does. PKI is a folder with ca.crt, admin.crt and admin.key.
+// Opens the storage for one resource as kube-apiserver does. PKI is a directory with ca.crt, admin.crt and admin.key.
 func open(t *testing.T, prefix string) storage.Interface {
 	t.Helper()
 	scheme := runtime.NewScheme()
@@ -45,8 +45,8 @@ func open(t *testing.T, prefix string) storage.Interface {
 	return store
 }
 
-// Upstream tests its storage package with these. Left out are those that replace parts of the package, and those that
-// wait only for a fraction of a second.
+// Runs upstream's storage tests, except those that mock parts of the package and those with sub-second
+// timeouts.
 func TestStorage(t *testing.T) {
 	for _, check := range []struct {
 		name string
@@ -73,7 +73,7 @@ func TestStorage(t *testing.T) {
 		{"watchers that do not read", upstream.RunTestWatcherTimeout},
 	} {
 		t.Run(check.name, func(t *testing.T) {
-			// Each has keys of its own.
+			// Each test has its own key prefix.
 			check.run(t.Context(), t, open(t, "/"+t.Name()))
 		})
 	}

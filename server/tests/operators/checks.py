@@ -1,4 +1,4 @@
-"""What the Python programs here have in common: the way to the server, and complaints that explain themselves."""
+"""Helpers shared by the Python programs: connecting to the server, and assertions with descriptive messages."""
 
 import json
 import os
@@ -6,55 +6,55 @@ import time
 
 from kubernetes import client, config
 
-# How long a program waits for something that must happen.
-PATIENCE_SECONDS = 20
+# How long to wait for an expected condition.
+TIMEOUT_SECONDS = 20
 
 
 def connect():
-    """Makes every client object after this one speak to the server of KUBECONFIG."""
+    """Configures all clients created afterwards to use the server in KUBECONFIG."""
     config.load_kube_config(config_file=os.environ["KUBECONFIG"])
 
 
 def namespace(name):
-    """A namespace of its own for one program."""
+    """Creates a dedicated namespace and returns its name."""
     core = client.CoreV1Api()
-    made = core.create_namespace({"metadata": {"generateName": f"{name}-"}})
-    equal("phase of a new namespace", made.status.phase, "Active")
-    return made.metadata.name
+    created = core.create_namespace({"metadata": {"generateName": f"{name}-"}})
+    assert_equal("phase of a new namespace", created.status.phase, "Active")
+    return created.metadata.name
 
 
-def equal(what, found, expected):
-    """Complains if something is not as expected."""
+def assert_equal(description, found, expected):
+    """Asserts that two values are equal."""
     if found != expected:
-        raise AssertionError(f"{what}: {found!r}, should be {expected!r}")
+        raise AssertionError(f"{description}: {found!r}, should be {expected!r}")
 
 
-def holds(what, statement):
-    """Complains if a statement is false."""
-    if not statement:
-        raise AssertionError(f"this does not hold: {what}")
+def assert_true(description, condition):
+    """Asserts that a condition is true."""
+    if not condition:
+        raise AssertionError(f"check failed: {description}")
 
 
-def refused(what, code, reason, call, *arguments, **named):
-    """Complains unless a call is answered by a Status with that code and reason; gives the Status."""
+def assert_rejected(description, code, reason, call, *arguments, **kwargs):
+    """Asserts that a call fails with the given status code and reason, and returns the Status."""
     try:
-        call(*arguments, **named)
+        call(*arguments, **kwargs)
     except client.ApiException as error:
         status = json.loads(error.body)
-        equal(f"{what}: kind", status["kind"], "Status")
-        equal(f"{what}: code of HTTP", error.status, code)
-        equal(f"{what}: code in {status}", status["code"], code)
-        equal(f"{what}: reason in {status}", status.get("reason"), reason)
+        assert_equal(f"{description}: kind", status["kind"], "Status")
+        assert_equal(f"{description}: HTTP status", error.status, code)
+        assert_equal(f"{description}: code in {status}", status["code"], code)
+        assert_equal(f"{description}: reason in {status}", status.get("reason"), reason)
         return status
-    raise AssertionError(f"{what}: was done, should be refused with {code} {reason}")
+    raise AssertionError(f"{description}: succeeded, expected {code} {reason}")
 
 
-def eventually(what, statement):
-    """Waits until a statement is true; gives what it came to."""
-    deadline = time.monotonic() + PATIENCE_SECONDS
+def eventually(description, condition):
+    """Waits until a condition returns a truthy value, and returns that value."""
+    deadline = time.monotonic() + TIMEOUT_SECONDS
     while time.monotonic() < deadline:
-        found = statement()
+        found = condition()
         if found:
             return found
         time.sleep(0.05)
-    raise AssertionError(f"did not come true in {PATIENCE_SECONDS} s: {what}")
+    raise AssertionError(f"timed out after {TIMEOUT_SECONDS} s: {description}")

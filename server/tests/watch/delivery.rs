@@ -1,4 +1,4 @@
-//! Many watchers with real threads: each gets everything, and the time that the delivery takes is printed.
+//! Many watchers on real threads. Each must receive every event.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -14,15 +14,15 @@ use holdfast_store::runtime::{Exec, SystemClock, Threads};
 use holdfast_store::watch::{Hub, Identity, Options};
 use http_body_util::BodyExt;
 
-use super::world::{Answer, Inbound, World, answer};
+use super::harness::{Harness, Inbound, ResponseBody, open_stream};
 
 const STREAMS: usize = 100;
 const WATCHERS: usize = 10;
 const BATCHES: usize = 100;
-/// Revisions of a batch; keys are named by batch and place, all of the same length.
+/// Revisions per batch. Keys are named by batch and index, and all have the same length.
 const PUTS: usize = 5;
 
-/// Counts responses and events with as little work as possible.
+/// Counts responses and events as cheaply as possible.
 #[derive(Default)]
 struct Counter {
     unread: Vec<u8>,
@@ -51,12 +51,12 @@ impl Counter {
     }
 }
 
-impl World {
+impl Harness {
     fn batches(&mut self) -> Vec<Vec<Arc<ChangeSet>>> {
         let batch = |batch: usize| {
-            let put = |place| {
+            let put = |index| {
                 vec![(
-                    format!("key-{batch:03}-{place}").into_bytes(),
+                    format!("key-{batch:03}-{index}").into_bytes(),
                     Some(vec![b'v'; 256]),
                 )]
             };
@@ -67,17 +67,21 @@ impl World {
     }
 }
 
-/// Publishes to a thousand watchers of one prefix on a hundred streams: the hub on its threads, the streams on a
-/// shard, up to the frames that a connection would send.
-fn deliver(options: Options, pause: Duration) {
-    let mut world = World::new(Options::default());
+/// Publishes to a thousand watchers of one prefix on a hundred streams. The hub runs on its own threads and the streams
+/// on a shard, up to the frames that a connection would send.
+fn deliver(options: Options, delay: Duration) {
+    let mut harness = Harness::new(Options::default());
     let clock = Arc::new(SystemClock::default());
-    let (hub, worker, catch_up) =
-        Hub::new(world.machine.reader(), Identity::default(), options, clock);
+    let (hub, worker, catch_up) = Hub::new(
+        harness.machine.reader(),
+        Identity::default(),
+        options,
+        clock,
+    );
     let threads = Threads::default();
     threads.start("watch-hub", Box::new(worker));
     threads.start("watch-catch-up", Box::new(catch_up));
-    let batches = world.batches();
+    let batches = harness.batches();
     let shards = Shards::start(1).unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -91,7 +95,7 @@ fn deliver(options: Options, pause: Duration) {
             streams.push(shards.handles()[0].spawn(async move {
                 let inbound = Inbound::default();
                 for _ in 0..WATCHERS {
-                    // The store is ahead of the hub, which begins with revision 2.
+                    // The store is ahead of the hub, which starts at revision 2.
                     inbound.send(RequestUnion::CreateRequest(WatchCreateRequest {
                         key: "key-".into(),
                         range_end: "key.".into(),
@@ -99,7 +103,7 @@ fn deliver(options: Options, pause: Duration) {
                         ..WatchCreateRequest::default()
                     }));
                 }
-                let mut call = Box::pin(answer(inbound, &hub));
+                let mut call = Box::pin(open_stream(inbound, &hub));
                 let mut counter = Counter::default();
                 while counter.responses < WATCHERS {
                     counter.count(&next(&mut call).await);
@@ -119,7 +123,7 @@ fn deliver(options: Options, pause: Duration) {
             move || {
                 for batch in batches {
                     hub.publish(batch);
-                    std::thread::sleep(pause);
+                    std::thread::sleep(delay);
                 }
             }
         });
@@ -138,7 +142,7 @@ fn deliver(options: Options, pause: Duration) {
     threads.join();
 }
 
-async fn next(call: &mut Pin<Box<Answer>>) -> Bytes {
+async fn next(call: &mut Pin<Box<ResponseBody>>) -> Bytes {
     call.frame().await.unwrap().unwrap().into_data().unwrap()
 }
 
@@ -157,10 +161,10 @@ fn streams_that_always_fill_up_lose_nothing_and_never_stall() {
     deliver(options, Duration::ZERO);
 }
 
-/// A thousand streams are not read at first, and a few others are: the readers do not wait for the rest.
+/// A thousand streams are not read at first. The few that are read must not be delayed by them.
 #[test]
 fn a_thousand_unread_streams_use_little_memory_and_get_every_event_once() {
-    const SILENT: usize = 1_000;
+    const STALLED: usize = 1_000;
     const READERS: usize = 10;
     let options = Options {
         queued_bytes: 2 << 20,
@@ -168,17 +172,21 @@ fn a_thousand_unread_streams_use_little_memory_and_get_every_event_once() {
         ring_bytes: 64 << 10,
         ..Options::default()
     };
-    // What each stream may queue in any case, and one response for a batch of this test.
-    let of_stream = options.stream_bytes / 32 + PUTS * 400;
-    let bound = options.queued_bytes + SILENT * of_stream;
-    let mut world = World::new(Options::default());
+    // Each stream's guaranteed queue size, plus one response for a batch of this test.
+    let per_stream = options.stream_bytes / 32 + PUTS * 400;
+    let bound = options.queued_bytes + STALLED * per_stream;
+    let mut harness = Harness::new(Options::default());
     let clock = Arc::new(SystemClock::default());
-    let (hub, worker, catch_up) =
-        Hub::new(world.machine.reader(), Identity::default(), options, clock);
+    let (hub, worker, catch_up) = Hub::new(
+        harness.machine.reader(),
+        Identity::default(),
+        options,
+        clock,
+    );
     let threads = Threads::default();
     threads.start("watch-hub", Box::new(worker));
     threads.start("watch-catch-up", Box::new(catch_up));
-    let batches = world.batches();
+    let batches = harness.batches();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -186,48 +194,48 @@ fn a_thousand_unread_streams_use_little_memory_and_get_every_event_once() {
     runtime.block_on(async {
         let open = |number: usize| {
             let inbound = Inbound::default();
-            // Each stream watches a range of its own, so that nothing is shared.
+            // Each stream watches its own range, so that nothing is shared.
             inbound.send(RequestUnion::CreateRequest(WatchCreateRequest {
                 key: "key-".into(),
                 range_end: format!("key.{number}").into(),
                 start_revision: 2,
                 ..WatchCreateRequest::default()
             }));
-            Box::pin(answer(inbound, &hub))
+            Box::pin(open_stream(inbound, &hub))
         };
-        let mut silent: Vec<_> = (0..SILENT).map(open).collect();
-        let mut readers: Vec<_> = (SILENT..SILENT + READERS).map(open).collect();
-        let mut counters: Vec<_> = (0..SILENT + READERS).map(|_| Counter::default()).collect();
-        for (call, counter) in silent.iter_mut().chain(&mut readers).zip(&mut counters) {
+        let mut stalled: Vec<_> = (0..STALLED).map(open).collect();
+        let mut readers: Vec<_> = (STALLED..STALLED + READERS).map(open).collect();
+        let mut counters: Vec<_> = (0..STALLED + READERS).map(|_| Counter::default()).collect();
+        for (call, counter) in stalled.iter_mut().chain(&mut readers).zip(&mut counters) {
             while counter.responses == 0 {
                 counter.count(&next(call).await);
             }
         }
         let all = BATCHES * PUTS;
-        let mut most = 0;
-        let (silent_counters, counters) = counters.split_at_mut(SILENT);
+        let mut peak = 0;
+        let (stalled_counters, counters) = counters.split_at_mut(STALLED);
         for (number, batch) in batches.into_iter().enumerate() {
             hub.publish(batch);
             for (call, counter) in readers.iter_mut().zip(&mut *counters) {
                 while counter.events < (number + 1) * PUTS {
                     let data = tokio::time::timeout(Duration::from_secs(20), next(call)).await;
-                    counter.count(&data.expect("who reads is served"));
+                    counter.count(&data.expect("active readers should be served"));
                 }
             }
-            most = most.max(hub.queued_bytes());
+            peak = peak.max(hub.queued_bytes());
         }
-        assert!(most <= bound, "{most} of {bound}");
-        assert!(most > 2 << 20, "{most}: nobody was slow");
-        for (call, counter) in silent.iter_mut().zip(silent_counters) {
+        assert!(peak <= bound, "{peak} of {bound}");
+        assert!(peak > 2 << 20, "{peak}: no stream fell behind");
+        for (call, counter) in stalled.iter_mut().zip(stalled_counters) {
             while counter.events < all {
                 let data = tokio::time::timeout(Duration::from_secs(20), next(call)).await;
-                counter.count(&data.expect("who reads again is served"));
+                counter.count(&data.expect("resumed readers should be served"));
             }
         }
-        let rest = silent.iter_mut().chain(&mut readers);
+        let rest = stalled.iter_mut().chain(&mut readers);
         for call in rest {
             let more = tokio::time::timeout(Duration::ZERO, next(call)).await;
-            assert!(more.is_err(), "nothing comes twice");
+            assert!(more.is_err(), "no event should be duplicated");
         }
     });
     hub.close();

@@ -1,10 +1,9 @@
-//! The watch bugs that etcd's robustness suite can reproduce, each as a test of the correct behaviour. See the table in
-//! `docs/jepsen.md`.
+//! Regression tests for the watch bugs that etcd's robustness suite can reproduce. See the table in `docs/jepsen.md`.
 
 use holdfast_proto::etcd::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use holdfast_store::watch::Options;
 
-use super::world::{Client, Edit, World};
+use super::harness::{Client, Edit, Harness};
 
 fn put(key: &str, value: &str) -> Edit {
     (key.into(), Some(value.into()))
@@ -14,7 +13,7 @@ fn delete(key: &str) -> Edit {
     (key.into(), None)
 }
 
-/// Everything from a revision on.
+/// Returns a request that watches all keys from a revision.
 fn everything(start_revision: i64) -> WatchCreateRequest {
     WatchCreateRequest {
         key: vec![0].into(),
@@ -25,7 +24,7 @@ fn everything(start_revision: i64) -> WatchCreateRequest {
     }
 }
 
-/// The revisions of all events, in the order in which they came.
+/// Returns the revisions of all events, in delivery order.
 fn revisions(responses: &[WatchResponse]) -> Vec<i64> {
     let events = responses.iter().flat_map(|response| &response.events);
     events
@@ -33,7 +32,7 @@ fn revisions(responses: &[WatchResponse]) -> Vec<i64> {
         .collect()
 }
 
-/// The revisions of progress notices: neither events nor confirmations.
+/// Returns the revisions of all progress notifications.
 fn progress(responses: &[WatchResponse]) -> Vec<i64> {
     let empty = responses
         .iter()
@@ -43,29 +42,29 @@ fn progress(responses: &[WatchResponse]) -> Vec<i64> {
         .collect()
 }
 
-/// Memory is so small that a client that does not read soon falls behind, and is then served from history.
-fn tight() -> World {
-    World::new(Options {
+/// Returns a harness with tiny buffers, so that a stalled client quickly falls behind and is served from history.
+fn with_tiny_buffers() -> Harness {
+    Harness::new(Options {
         ring_bytes: 1,
         stream_bytes: 500,
         ..Options::default()
     })
 }
 
-/// #15220: progress came before events that it covers.
+/// etcd #15220: a progress notification overtook the events that it covered.
 #[test]
 fn bookmark_after_events() {
-    let mut world = World::new(Options::default());
-    let mut client = Client::new(&world);
+    let mut harness = Harness::new(Options::default());
+    let mut client = Client::new(&harness);
     client.create(everything(0));
-    client.exchange(&mut world);
-    // The store has them, the fan-out does not yet.
-    world.write(vec![vec![put("a", "1")], vec![put("b", "1")]]);
+    client.exchange(&mut harness);
+    // The store has applied these writes, but they are not published to the hub yet.
+    harness.write(vec![vec![put("a", "1")], vec![put("b", "1")]]);
     client.progress();
-    let early = client.exchange(&mut world);
+    let early = client.exchange(&mut harness);
     assert_eq!(progress(&early), [0; 0]);
-    world.settle();
-    let responses = client.exchange(&mut world);
+    harness.run_until_idle();
+    let responses = client.exchange(&mut harness);
     assert_eq!(revisions(&responses), [2, 3]);
     assert_eq!(progress(&responses), [3]);
     assert!(
@@ -74,156 +73,159 @@ fn bookmark_after_events() {
     );
 }
 
-/// #15271: a watch on a member that had got a snapshot went back in time.
+/// etcd #15271: a watch went back in time after its member installed a snapshot.
 #[test]
 fn watch_monotone_over_snapshot_install() {
-    let mut world = World::new(Options::default());
-    let mut client = Client::new(&world);
+    let mut harness = Harness::new(Options::default());
+    let mut client = Client::new(&harness);
     client.create(everything(1));
-    world.write(vec![vec![put("a", "1")]]);
-    world.settle();
-    world.write(vec![vec![put("a", "2")], vec![delete("a")]]);
-    world.jump();
-    world.write(vec![vec![put("a", "3")]]);
-    world.settle();
-    assert_eq!(revisions(&client.exchange(&mut world)), [2, 3, 4, 5]);
+    harness.write(vec![vec![put("a", "1")]]);
+    harness.run_until_idle();
+    harness.write(vec![vec![put("a", "2")], vec![delete("a")]]);
+    harness.install_snapshot();
+    harness.write(vec![vec![put("a", "3")]]);
+    harness.run_until_idle();
+    assert_eq!(revisions(&client.exchange(&mut harness)), [2, 3, 4, 5]);
 }
 
-/// #17247: events came twice, from a transaction that was looked up before it was committed.
+/// etcd #17247: events were duplicated because a transaction was read before it was committed.
 #[test]
 fn watch_unique() {
-    let mut world = World::new(Options::default());
-    let mut client = Client::new(&world);
+    let mut harness = Harness::new(Options::default());
+    let mut client = Client::new(&harness);
     client.create(everything(1));
     client.create(WatchCreateRequest {
         key: "a".into(),
         range_end: "".into(),
         ..everything(1)
     });
-    client.exchange(&mut world);
-    // Many transactions that share keys, applied together.
+    client.exchange(&mut harness);
+    // Many transactions on the same keys, applied in one batch.
     let transactions = (0..50).map(|n| vec![put("a", &n.to_string()), put("b", "1")]);
-    world.write(transactions.collect());
-    world.settle();
-    let responses = client.exchange(&mut world);
-    let of = |watch_id| {
-        let mine = responses.iter().filter(|r| r.watch_id == watch_id);
-        revisions(&mine.cloned().collect::<Vec<_>>())
+    harness.write(transactions.collect());
+    harness.run_until_idle();
+    let responses = client.exchange(&mut harness);
+    let revisions_of = |watch_id| {
+        let matching = responses.iter().filter(|r| r.watch_id == watch_id);
+        revisions(&matching.cloned().collect::<Vec<_>>())
     };
     let both: Vec<i64> = (2..52).flat_map(|revision| [revision, revision]).collect();
-    assert_eq!(of(0), both);
+    assert_eq!(revisions_of(0), both);
     let one: Vec<i64> = (2..52).collect();
-    assert_eq!(of(1), one);
+    assert_eq!(revisions_of(1), one);
 }
 
-/// #17529: a watcher whose stream had no room lost events.
+/// etcd #17529: a watcher lost events when its stream was full.
 #[test]
 fn slow_watcher_no_loss() {
-    let mut world = tight();
-    let mut client = Client::new(&world);
+    let mut harness = with_tiny_buffers();
+    let mut client = Client::new(&harness);
     client.create(everything(1));
-    client.exchange(&mut world);
+    client.exchange(&mut harness);
     for n in 0..300 {
-        world.put("a", &n.to_string());
+        harness.put("a", &n.to_string());
     }
     let all: Vec<i64> = (2..302).collect();
-    assert_eq!(revisions(&client.exchange(&mut world)), all);
+    assert_eq!(revisions(&client.exchange(&mut harness)), all);
 }
 
-/// A key that is deleted at revision 3, and a watcher that is told of it from history alone.
+/// Deletes a key at revision 3, and returns the revisions seen by a watcher that is served only from history.
 fn watched_deletion(compacts_first: bool) -> Vec<i64> {
-    let mut world = tight();
-    let mut client = Client::new(&world);
-    world.write(vec![vec![put("a", "1")]]);
-    world.write(vec![vec![delete("a")]]);
+    let mut harness = with_tiny_buffers();
+    let mut client = Client::new(&harness);
+    harness.write(vec![vec![put("a", "1")]]);
+    harness.write(vec![vec![delete("a")]]);
     if compacts_first {
-        world.compact(3);
-        world.settle();
+        harness.compact(3);
+        harness.run_until_idle();
         client.create(everything(3));
     } else {
         client.create(everything(3));
-        world.settle();
-        world.compact(3);
+        harness.run_until_idle();
+        harness.compact(3);
     }
-    world.put("b", "1");
-    let responses = client.exchange(&mut world);
+    harness.put("b", "1");
+    let responses = client.exchange(&mut harness);
     assert!(responses.iter().all(|response| !response.canceled));
     revisions(&responses)
 }
 
-/// #18089: a compaction at the revision of a deletion took the event from a watcher that had not got it yet.
+/// etcd #18089: compacting at the revision of a deletion dropped that event for a lagging watcher.
 #[test]
 fn compact_on_tombstone_behind_a_watcher() {
     assert_eq!(watched_deletion(false), [3, 4]);
 }
 
-/// #19179: a watch that began at the compacted revision missed the deletion there.
+/// etcd #19179: a watch that started at the compacted revision missed the deletion at that revision.
 #[test]
 fn compact_on_tombstone_before_a_watcher() {
     assert_eq!(watched_deletion(true), [3, 4]);
 }
 
-/// #18055: two snapshots in quick succession ended the process.
+/// etcd #18055: two snapshots in quick succession crashed the process.
 #[test]
 fn snapshot_burst() {
-    let mut world = World::new(Options::default());
-    let mut client = Client::new(&world);
+    let mut harness = Harness::new(Options::default());
+    let mut client = Client::new(&harness);
     client.create(everything(1));
-    client.exchange(&mut world);
+    client.exchange(&mut harness);
     for _ in 0..20 {
-        world.write(vec![vec![put("a", "1")]]);
-        world.jump();
-        world.write(vec![vec![put("a", "2")]]);
-        world.jump();
-        world.jump();
+        harness.write(vec![vec![put("a", "1")]]);
+        harness.install_snapshot();
+        harness.write(vec![vec![put("a", "2")]]);
+        harness.install_snapshot();
+        harness.install_snapshot();
     }
     let all: Vec<i64> = (2..42).collect();
-    assert_eq!(revisions(&client.exchange(&mut world)), all);
+    assert_eq!(revisions(&client.exchange(&mut harness)), all);
 }
 
-/// A watcher of revision 10, of a store that is at revision 4, on a stream that falls behind.
-fn watch_the_future() -> (World, Client) {
-    let mut world = tight();
-    let mut client = Client::new(&world);
+/// Starts a watcher at revision 10 while the store is at revision 4, on a stream that falls behind.
+fn watch_the_future() -> (Harness, Client) {
+    let mut harness = with_tiny_buffers();
+    let mut client = Client::new(&harness);
     for n in 0..3 {
-        world.put("a", &n.to_string());
+        harness.put("a", &n.to_string());
     }
     client.create(everything(10));
     client.create(everything(1));
-    client.exchange(&mut world);
-    (world, client)
+    client.exchange(&mut harness);
+    (harness, client)
 }
 
-/// #20221: a watch of a future revision got events below it.
+/// etcd #20221: a watch on a future revision received earlier events.
 #[test]
 fn future_watch_gets_no_old_events() {
-    let (mut world, mut client) = watch_the_future();
+    let (mut harness, mut client) = watch_the_future();
     for n in 0..10 {
-        world.put("a", &n.to_string());
+        harness.put("a", &n.to_string());
     }
-    let responses = client.exchange(&mut world);
-    let its = responses.iter().filter(|response| response.watch_id == 0);
-    let its: Vec<WatchResponse> = its.cloned().collect();
-    assert_eq!(revisions(&its), [10, 11, 12, 13, 14]);
+    let responses = client.exchange(&mut harness);
+    let matching = responses.iter().filter(|response| response.watch_id == 0);
+    let matching: Vec<WatchResponse> = matching.cloned().collect();
+    assert_eq!(revisions(&matching), [10, 11, 12, 13, 14]);
 }
 
-/// #20221, the other half: it was told progress below its start.
+/// etcd #20221, second half: such a watch also received progress notifications below its start revision.
 #[test]
 fn future_watch_gets_no_old_progress() {
-    let (mut world, mut client) = watch_the_future();
+    let (mut harness, mut client) = watch_the_future();
     for n in 0..8 {
         client.progress();
-        world
+        harness
             .clock
             .advance(Options::default().progress_interval * 2);
-        let responses = client.exchange(&mut world);
-        let whole = responses.iter().filter(|response| response.watch_id <= 0);
-        let told = progress(&whole.cloned().collect::<Vec<_>>());
-        let revision = world.revision;
+        let responses = client.exchange(&mut harness);
+        let relevant = responses.iter().filter(|response| response.watch_id <= 0);
+        let reported = progress(&relevant.cloned().collect::<Vec<_>>());
+        let revision = harness.revision;
         match revision < 10 {
-            true => assert_eq!(told, [0; 0], "at revision {revision}"),
-            false => assert!(told.iter().all(|told| *told >= 10), "{told:?}"),
+            true => assert_eq!(reported, [0; 0], "at revision {revision}"),
+            false => assert!(
+                reported.iter().all(|reported| *reported >= 10),
+                "{reported:?}"
+            ),
         }
-        world.put("a", &n.to_string());
+        harness.put("a", &n.to_string());
     }
 }

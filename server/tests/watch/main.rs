@@ -1,14 +1,15 @@
-//! The fan-out from the state machine to the bytes of Watch streams, moved step by step in one thread.
+//! Tests of watch delivery, from the state machine to the bytes of Watch streams, stepped deterministically on one
+//! thread.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 mod delivery;
-mod fault;
+mod harness;
 mod known_bugs;
 mod random;
-mod rules;
-mod slow;
-mod world;
+mod read_errors;
+mod semantics;
+mod slow_watchers;
 
-// The random tests allocate all the time.
+// The randomized tests allocate heavily.
 use mimalloc as _;

@@ -1,4 +1,4 @@
-//! Random work, random readers: every watcher sees exactly what it should.
+//! Randomized writes and readers: every watcher must see exactly its events.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -14,60 +14,60 @@ use holdfast_store::watch::{KeyRange, Options};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::world::{Client, Seen, World, seen};
+use super::harness::{Client, Harness, ModelEvent, seen};
 
-/// A watcher as its client knows it.
-struct Watched {
+/// The client-side state of a watcher.
+struct Watcher {
     request: WatchCreateRequest,
-    /// The first revision whose events the watcher must get.
+    /// The first revision whose events the watcher must receive.
     start: i64,
-    seen: Vec<Seen>,
-    /// Events of a response whose last fragment has not come yet.
-    fragments: Vec<Seen>,
-    /// The header's revision in the last response with events.
-    told_up_to: i64,
+    seen: Vec<ModelEvent>,
+    /// Events of a fragmented response whose last fragment has not arrived yet.
+    fragments: Vec<ModelEvent>,
+    /// The header revision of the last response with events.
+    delivered_up_to: i64,
     compacted: Option<i64>,
 }
 
-/// How often each case that matters has happened.
+/// Counts how often each interesting case occurred.
 #[derive(Debug, Default)]
-struct Tally {
+struct Coverage {
     events: usize,
     fragments: usize,
     progress: usize,
     compacted: usize,
     slow: usize,
-    jumps: usize,
+    snapshots: usize,
 }
 
 struct Reader {
     client: Client,
     requested: VecDeque<WatchCreateRequest>,
-    watched: BTreeMap<i64, Watched>,
-    ended: Vec<Watched>,
+    watchers: BTreeMap<i64, Watcher>,
+    ended: Vec<Watcher>,
     fragments: usize,
     progress: usize,
 }
 
 impl Reader {
-    fn new(world: &World) -> Self {
+    fn new(harness: &Harness) -> Self {
         Self {
-            client: Client::new(world),
+            client: Client::new(harness),
             requested: VecDeque::new(),
-            watched: BTreeMap::new(),
+            watchers: BTreeMap::new(),
             ended: Vec::new(),
             fragments: 0,
             progress: 0,
         }
     }
 
-    fn receive(&mut self, world: &World) {
+    fn receive(&mut self, harness: &Harness) {
         for response in self.client.decode() {
-            self.take(response, world);
+            self.handle(response, harness);
         }
     }
 
-    fn take(&mut self, response: WatchResponse, world: &World) {
+    fn handle(&mut self, response: WatchResponse, harness: &Harness) {
         let revision = response.header.unwrap().revision;
         if response.created {
             let request = self.requested.pop_front().unwrap();
@@ -77,92 +77,92 @@ impl Reader {
             } else {
                 request.start_revision
             };
-            let watched = Watched {
+            let watcher = Watcher {
                 request,
                 start,
                 seen: Vec::new(),
                 fragments: Vec::new(),
-                told_up_to: 0,
+                delivered_up_to: 0,
                 compacted: None,
             };
-            assert!(self.watched.insert(response.watch_id, watched).is_none());
+            assert!(self.watchers.insert(response.watch_id, watcher).is_none());
             return;
         }
         if response.watch_id == -1 {
-            assert!(response.events.is_empty() && !self.watched.is_empty());
+            assert!(response.events.is_empty() && !self.watchers.is_empty());
             self.progress += 1;
-            for watched in self.watched.values() {
-                watched.check_progress(revision, world);
+            for watcher in self.watchers.values() {
+                watcher.check_progress(revision, harness);
             }
             return;
         }
-        let watched = self.watched.get_mut(&response.watch_id).unwrap();
+        let watcher = self.watchers.get_mut(&response.watch_id).unwrap();
         if response.canceled {
-            watched.compacted =
+            watcher.compacted =
                 (response.compact_revision != 0).then_some(response.compact_revision);
-            let watched = self.watched.remove(&response.watch_id).unwrap();
-            self.ended.push(watched);
+            let watcher = self.watchers.remove(&response.watch_id).unwrap();
+            self.ended.push(watcher);
             return;
         }
         if response.events.is_empty() {
-            assert!(watched.request.progress_notify);
+            assert!(watcher.request.progress_notify);
             self.progress += 1;
-            watched.check_progress(revision, world);
+            watcher.check_progress(revision, harness);
             return;
         }
-        watched.fragments.extend(response.events.iter().map(seen));
-        assert!(revision >= watched.fragments.last().unwrap().revision);
+        watcher.fragments.extend(response.events.iter().map(seen));
+        assert!(revision >= watcher.fragments.last().unwrap().revision);
         if response.fragment {
-            assert!(watched.request.fragment);
+            assert!(watcher.request.fragment);
             self.fragments += 1;
             return;
         }
-        let first = watched.fragments[0].revision;
+        let first = watcher.fragments[0].revision;
         assert!(
-            first > watched.told_up_to,
-            "a revision was split, or its events came twice"
+            first > watcher.delivered_up_to,
+            "a revision was split, or its events were duplicated"
         );
-        watched.told_up_to = revision;
-        watched.seen.append(&mut watched.fragments);
+        watcher.delivered_up_to = revision;
+        watcher.seen.append(&mut watcher.fragments);
     }
 }
 
-impl Watched {
-    fn expected(&self, world: &World) -> Vec<Seen> {
+impl Watcher {
+    fn expected(&self, harness: &Harness) -> Vec<ModelEvent> {
         let range = KeyRange::new(&self.request.key, &self.request.range_end).unwrap();
-        let wanted = world.events.iter().filter(|event| {
+        let matching = harness.events.iter().filter(|event| {
             let filter = i32::from(event.is_delete);
             event.revision >= self.start
                 && range.contains(&event.key)
                 && !self.request.filters.contains(&filter)
         });
-        let strip = |event: &Seen| match self.request.prev_kv {
+        let strip = |event: &ModelEvent| match self.request.prev_kv {
             true => event.clone(),
-            false => Seen {
+            false => ModelEvent {
                 previous: None,
                 ..event.clone()
             },
         };
-        wanted.map(strip).collect()
+        matching.map(strip).collect()
     }
 
-    fn check_progress(&self, revision: i64, world: &World) {
+    fn check_progress(&self, revision: i64, harness: &Harness) {
         assert!(revision >= self.request.start_revision);
         let up_to = self
-            .expected(world)
+            .expected(harness)
             .iter()
             .filter(|event| event.revision <= revision)
             .count();
         assert_eq!(
             self.seen.len(),
             up_to,
-            "progress at {revision} before all events were told"
+            "progress at {revision} before all events were delivered"
         );
         assert!(self.fragments.is_empty());
     }
 
-    fn check(&self, world: &World, compacted: i64, is_complete: bool) {
-        let expected = self.expected(world);
+    fn check(&self, harness: &Harness, compacted: i64, is_complete: bool) {
+        let expected = self.expected(harness);
         assert!(self.fragments.is_empty());
         if is_complete {
             assert_eq!(self.seen.len(), expected.len(), "events are missing");
@@ -177,7 +177,7 @@ impl Watched {
             };
             assert_eq!(
                 *seen,
-                Seen {
+                ModelEvent {
                     previous,
                     ..expected.clone()
                 }
@@ -185,42 +185,42 @@ impl Watched {
         }
         assert!(self.seen.len() <= expected.len());
         if let Some(compacted) = self.compacted {
-            assert!(self.told_up_to + 1 < compacted && self.start < compacted);
+            assert!(self.delivered_up_to + 1 < compacted && self.start < compacted);
         }
     }
 }
 
-fn key(random: &mut StdRng) -> Vec<u8> {
-    let folder = ["a/", "b/", "c"][random.random_range(0..3)];
-    format!("{folder}{}", random.random_range(0..6)).into_bytes()
+fn key(rng: &mut StdRng) -> Vec<u8> {
+    let prefix = ["a/", "b/", "c"][rng.random_range(0..3)];
+    format!("{prefix}{}", rng.random_range(0..6)).into_bytes()
 }
 
-fn value(random: &mut StdRng) -> Option<Vec<u8>> {
-    let length = match random.random_range(0..100) {
+fn value(rng: &mut StdRng) -> Option<Vec<u8>> {
+    let length = match rng.random_range(0..100) {
         0 => 20_000,
         1..5 => 1000,
         5..30 => return None,
-        _ => random.random_range(0..150),
+        _ => rng.random_range(0..150),
     };
-    Some(vec![random.random_range(b'a'..=b'z'); length])
+    Some(vec![rng.random_range(b'a'..=b'z'); length])
 }
 
-fn watch(random: &mut StdRng, world: &World, compacted: i64) -> WatchCreateRequest {
-    let (key, range_end): (Vec<u8>, &[u8]) = match random.random_range(0..6) {
+fn watch(rng: &mut StdRng, harness: &Harness, compacted: i64) -> WatchCreateRequest {
+    let (key, range_end): (Vec<u8>, &[u8]) = match rng.random_range(0..6) {
         0 => (b"a/".to_vec(), b"a0"),
         1 => (b"b/".to_vec(), b"b0"),
         2 => (b"a/3".to_vec(), b"c2"),
         3 => (b"\0".to_vec(), b"\0"),
         4 => (b"b".to_vec(), b"\0"),
-        _ => (key(random), b""),
+        _ => (key(rng), b""),
     };
-    let start_revision = match random.random_range(0..4) {
+    let start_revision = match rng.random_range(0..4) {
         0 => 0,
-        1 => world.revision + random.random_range(0..20),
-        // Sometimes just below what still exists.
-        _ => random.random_range((compacted - 2).max(1)..=world.revision),
+        1 => harness.revision + rng.random_range(0..20),
+        // Sometimes just below the compacted revision.
+        _ => rng.random_range((compacted - 2).max(1)..=harness.revision),
     };
-    let filters = match random.random_range(0..8) {
+    let filters = match rng.random_range(0..8) {
         0 => vec![0],
         1 => vec![1],
         _ => vec![],
@@ -229,103 +229,104 @@ fn watch(random: &mut StdRng, world: &World, compacted: i64) -> WatchCreateReque
         key: key.into(),
         range_end: Bytes::copy_from_slice(range_end),
         start_revision,
-        progress_notify: random.random_bool(0.3),
+        progress_notify: rng.random_bool(0.3),
         filters,
-        prev_kv: random.random_bool(0.5),
+        prev_kv: rng.random_bool(0.5),
         watch_id: 0,
-        fragment: random.random_bool(0.5),
+        fragment: rng.random_bool(0.5),
     }
 }
 
-fn write(random: &mut StdRng, world: &mut World) {
-    let transactions = random.random_range(1..6);
+fn write(rng: &mut StdRng, harness: &mut Harness) {
+    let transactions = rng.random_range(1..6);
     let transactions = (0..transactions).map(|_| {
-        let edits: BTreeMap<Vec<u8>, Option<Vec<u8>>> = (0..random.random_range(1..5))
-            .map(|_| (key(random), value(random)))
+        let edits: BTreeMap<Vec<u8>, Option<Vec<u8>>> = (0..rng.random_range(1..5))
+            .map(|_| (key(rng), value(rng)))
             .collect();
         edits.into_iter().collect()
     });
     let transactions = transactions.collect();
-    world.write(transactions);
+    harness.write(transactions);
 }
 
-fn run(seed: u64, tally: &mut Tally) {
-    let mut random = StdRng::seed_from_u64(seed);
-    let with_compaction = random.random_bool(0.5);
+fn run(seed: u64, coverage: &mut Coverage) {
+    let mut rng = StdRng::seed_from_u64(seed);
+    let with_compaction = rng.random_bool(0.5);
     let options = Options {
-        ring_bytes: random.random_range(1..20_000),
-        stream_bytes: random.random_range(100..5000),
-        message_bytes: random.random_range(300..3000),
+        ring_bytes: rng.random_range(1..20_000),
+        stream_bytes: rng.random_range(100..5000),
+        message_bytes: rng.random_range(300..3000),
         progress_interval: Duration::from_millis(500),
-        queued_bytes: random.random_range(500..20_000),
-        inbox_bytes: random.random_range(3_000..50_000),
+        queued_bytes: rng.random_range(500..20_000),
+        inbox_bytes: rng.random_range(3_000..50_000),
         ..Options::default()
     };
     let mut memory = holdfast_state::Options::default();
-    if random.random_bool(0.3) {
-        // Then previous values are read from the store.
+    if rng.random_bool(0.3) {
+        // Force previous values to be read from the store.
         memory.value_budget_bytes = 0;
     }
-    let mut world = World::with_memory(Arc::new(MemoryEngine::new()), memory, options);
+    let mut harness = Harness::with_memory(Arc::new(MemoryEngine::new()), memory, options);
     let mut compacted = -1;
-    let mut readers: Vec<Reader> = (0..4).map(|_| Reader::new(&world)).collect();
-    // How often each reader is polled; some hardly ever.
-    let pace: Vec<f64> = readers
+    let mut readers: Vec<Reader> = (0..4).map(|_| Reader::new(&harness)).collect();
+    // The poll probability of each reader. Some are hardly ever polled.
+    let poll_probability: Vec<f64> = readers
         .iter()
-        .map(|_| random.random_range(0.01..1.0))
+        .map(|_| rng.random_range(0.01..1.0))
         .collect();
-    let slow_watchers = |world: &World| world.hub.stats().slow_watchers.load(Ordering::Relaxed);
+    let slow_watchers =
+        |harness: &Harness| harness.hub.stats().slow_watchers.load(Ordering::Relaxed);
     for _ in 0..1500 {
-        tally.slow += slow_watchers(&world);
-        let number = random.random_range(0..readers.len());
+        coverage.slow += slow_watchers(&harness);
+        let number = rng.random_range(0..readers.len());
         let reader = &mut readers[number];
-        match random.random_range(0..100) {
-            0..25 => write(&mut random, &mut world),
-            25..40 => world.publish(),
-            40..60 => drop(world.worker.step()),
-            60..68 => drop(world.catch_up.step()),
-            68..72 if reader.watched.len() + reader.requested.len() < 12 => {
-                let request = watch(&mut random, &world, compacted);
+        match rng.random_range(0..100) {
+            0..25 => write(&mut rng, &mut harness),
+            25..40 => harness.publish(),
+            40..60 => drop(harness.worker.step()),
+            60..68 => drop(harness.catch_up.step()),
+            68..72 if reader.watchers.len() + reader.requested.len() < 12 => {
+                let request = watch(&mut rng, &harness, compacted);
                 reader.requested.push_back(request.clone());
                 reader.client.create(request);
             }
             72 => {
-                let ids: Vec<i64> = reader.watched.keys().copied().collect();
+                let ids: Vec<i64> = reader.watchers.keys().copied().collect();
                 if !ids.is_empty() {
-                    reader.client.cancel(ids[random.random_range(0..ids.len())]);
+                    reader.client.cancel(ids[rng.random_range(0..ids.len())]);
                 }
             }
             73..76 => reader.client.progress(),
             76 if with_compaction
-                && random.random_bool(0.3)
-                && world.revision > compacted.max(1) =>
+                && rng.random_bool(0.3)
+                && harness.revision > compacted.max(1) =>
             {
-                compacted = random.random_range(compacted.max(1) + 1..=world.revision);
-                world.compact(compacted);
+                compacted = rng.random_range(compacted.max(1) + 1..=harness.revision);
+                harness.compact(compacted);
             }
-            77 => world.clock.advance(Duration::from_millis(200)),
-            78 if random.random_bool(0.1) => readers[number] = Reader::new(&world),
-            79 if random.random_bool(0.2) => {
-                tally.jumps += usize::from(!world.unpublished.is_empty());
-                world.jump();
+            77 => harness.clock.advance(Duration::from_millis(200)),
+            78 if rng.random_bool(0.1) => readers[number] = Reader::new(&harness),
+            79 if rng.random_bool(0.2) => {
+                coverage.snapshots += usize::from(!harness.unpublished.is_empty());
+                harness.install_snapshot();
             }
-            _ if random.random_bool(pace[number]) => {
+            _ if rng.random_bool(poll_probability[number]) => {
                 reader.client.poll();
-                reader.receive(&world);
+                reader.receive(&harness);
             }
             _ => {}
         }
     }
-    world.publish();
+    harness.publish();
     loop {
-        let mut is_idle = !world.worker.has_work() && !world.catch_up.has_work();
-        world.worker.step();
-        world.catch_up.step();
+        let mut is_idle = !harness.worker.has_work() && !harness.catch_up.has_work();
+        harness.worker.step();
+        harness.catch_up.step();
         for reader in &mut readers {
             while reader.client.poll() {
                 is_idle = false;
             }
-            reader.receive(&world);
+            reader.receive(&harness);
         }
         if is_idle {
             break;
@@ -335,54 +336,54 @@ fn run(seed: u64, tally: &mut Tally) {
         assert!(reader.requested.is_empty());
         assert_eq!(reader.client.trailers, None);
         reader
-            .watched
+            .watchers
             .values()
-            .for_each(|watched| watched.check(&world, compacted, true));
+            .for_each(|watcher| watcher.check(&harness, compacted, true));
         reader
             .ended
             .iter()
-            .for_each(|watched| watched.check(&world, compacted, false));
+            .for_each(|watcher| watcher.check(&harness, compacted, false));
     }
-    assert_eq!(slow_watchers(&world), 0, "everybody who reads catches up");
+    assert_eq!(slow_watchers(&harness), 0, "every reader should catch up");
     for reader in &readers {
-        let all = reader.watched.values().chain(&reader.ended);
-        tally.events += all.map(|watched| watched.seen.len()).sum::<usize>();
-        tally.fragments += reader.fragments;
-        tally.progress += reader.progress;
-        tally.compacted += reader
+        let all = reader.watchers.values().chain(&reader.ended);
+        coverage.events += all.map(|watcher| watcher.seen.len()).sum::<usize>();
+        coverage.fragments += reader.fragments;
+        coverage.progress += reader.progress;
+        coverage.compacted += reader
             .ended
             .iter()
-            .filter(|watched| watched.compacted.is_some())
+            .filter(|watcher| watcher.compacted.is_some())
             .count();
     }
 }
 
 #[test]
 fn every_watcher_gets_exactly_its_events_in_order_whatever_the_interleaving() {
-    let mut tally = Tally::default();
+    let mut coverage = Coverage::default();
     let first = holdfast_testkit::seed();
     for seed in first..first + 80 {
-        let outcome = catch_unwind(AssertUnwindSafe(|| run(seed, &mut tally)));
+        let outcome = catch_unwind(AssertUnwindSafe(|| run(seed, &mut coverage)));
         if let Err(panic) = outcome {
             eprintln!("seed {seed}");
             resume_unwind(panic);
         }
     }
-    let Tally {
+    let Coverage {
         events,
         fragments,
         progress,
         compacted,
         slow,
-        jumps,
-    } = tally;
+        snapshots,
+    } = coverage;
     assert!(
         events > 100_000
             && fragments > 1000
             && progress > 50
             && compacted > 100
             && slow > 10_000
-            && jumps > 50,
-        "{tally:?}"
+            && snapshots > 50,
+        "{coverage:?}"
     );
 }

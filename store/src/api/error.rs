@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use holdfast_state::Refusal;
+use holdfast_state::RequestError;
 
 use crate::membership::MembershipError;
 use crate::types::CallError;
@@ -71,14 +71,14 @@ impl Error {
     /// Classifies the error of a request that changes nothing.
     pub(super) fn from_read(error: CallError) -> Self {
         let kind = match &error {
-            CallError::Refused(Refusal::Compacted { .. }) => ErrorKind::Compacted,
-            CallError::Refused(Refusal::FutureRevision { .. }) => ErrorKind::FutureRevision,
-            CallError::Refused(Refusal::LeaseNotFound(_)) => ErrorKind::LeaseNotFound,
-            CallError::Refused(Refusal::NoSpace) | CallError::NoSpace => ErrorKind::NoSpace,
-            CallError::Refused(Refusal::AnswerTooLong) | CallError::TooLarge => {
+            CallError::Refused(RequestError::Compacted { .. }) => ErrorKind::Compacted,
+            CallError::Refused(RequestError::FutureRevision { .. }) => ErrorKind::FutureRevision,
+            CallError::Refused(RequestError::LeaseNotFound(_)) => ErrorKind::LeaseNotFound,
+            CallError::Refused(RequestError::NoSpace) | CallError::NoSpace => ErrorKind::NoSpace,
+            CallError::Refused(RequestError::ResponseTooLarge) | CallError::TooLarge => {
                 ErrorKind::InvalidArgument
             }
-            CallError::Refused(Refusal::Corrupt) | CallError::Store(_) => ErrorKind::Io,
+            CallError::Refused(RequestError::Corrupt) | CallError::Store(_) => ErrorKind::Io,
             CallError::Refused(_) | CallError::NotKnownToAll => ErrorKind::FailedPrecondition,
             CallError::TooManyRequests
             | CallError::NoLeader

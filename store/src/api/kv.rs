@@ -8,8 +8,8 @@ use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, ResponseHeader,
 };
-use holdfast_state::auth::Asked;
-use holdfast_state::{Answer, Reader, Refusal, StoreError, View};
+use holdfast_state::auth::Access;
+use holdfast_state::{CommandResponse, Reader, RequestError, StoreError, View};
 
 use super::store::{call, run_blocking};
 use super::types::copy;
@@ -59,7 +59,7 @@ impl Store {
         let request = delete_request(keys.into());
         validation::delete_range(&request).map_err(Error::from_validation)?;
         match self.propose(Op::DeleteRange(request)).await? {
-            Answer::DeleteRange(response) => Ok(response.deleted.unsigned_abs()),
+            CommandResponse::DeleteRange(response) => Ok(response.deleted.unsigned_abs()),
             _ => Err(unexpected_response()),
         }
     }
@@ -98,7 +98,7 @@ impl<'a> IntoFuture for Put<'a> {
         Box::pin(async move {
             validation::put(&self.request).map_err(Error::from_validation)?;
             match self.store.propose(Op::Put(self.request)).await? {
-                Answer::Put(response) => Ok(revision_of(response.header.as_ref())),
+                CommandResponse::Put(response) => Ok(revision_of(response.header.as_ref())),
                 _ => Err(unexpected_response()),
             }
         })
@@ -159,7 +159,7 @@ impl<'a> IntoFuture for Range<'a> {
         Box::pin(async move {
             validation::range(&request).map_err(Error::from_validation)?;
             let handle = store.handle()?;
-            let access = Asked::Read(&request.key, &request.range_end);
+            let access = Access::Read(&request.key, &request.range_end);
             let view = handle
                 .node
                 .read(&call(&handle), access, request.serializable)
@@ -204,7 +204,7 @@ pub struct Page {
 pub(super) async fn evaluate<T: Send + 'static>(
     handle: MemberHandle,
     view: Arc<View>,
-    read: impl Fn(&Reader, &View, u64) -> Result<Result<Option<T>, Refusal>, StoreError>
+    read: impl Fn(&Reader, &View, u64) -> Result<Result<Option<T>, RequestError>, StoreError>
     + Send
     + 'static,
 ) -> Result<T, Error> {

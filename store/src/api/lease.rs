@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
-use holdfast_state::Refusal;
+use holdfast_state::RequestError;
 use holdfast_state::lease::MAX_TTL;
 
 use super::kv::unexpected_response;
@@ -55,7 +55,9 @@ impl Store {
                     return Ok(Duration::from_secs(seconds.unsigned_abs()));
                 }
                 Some(Renewed::Ttl(_)) => {
-                    return Err(Error::from_read(Refusal::LeaseNotFound(lease.get()).into()));
+                    return Err(Error::from_read(
+                        RequestError::LeaseNotFound(lease.get()).into(),
+                    ));
                 }
                 Some(Renewed::Pending) | None => tokio::time::sleep(RETRY_DELAY).await,
             }

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::{Arc, Weak};
 
 use holdfast_proto::command::command::Op;
-use holdfast_state::Answer;
+use holdfast_state::CommandResponse;
 use parking_lot::{Mutex, RwLock};
 use prost::Message as _;
 
@@ -144,7 +144,7 @@ impl Store {
     }
 
     /// Checks the size of a validated write, proposes it, and waits until it is applied on this member.
-    pub(super) async fn propose(&self, op: Op) -> Result<Answer, Error> {
+    pub(super) async fn propose(&self, op: Op) -> Result<CommandResponse, Error> {
         let handle = self.handle()?;
         let size = match &op {
             Op::Put(request) => request.encoded_len(),

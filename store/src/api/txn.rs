@@ -8,8 +8,8 @@ use holdfast_proto::etcd::etcdserverpb as pb;
 use holdfast_proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_proto::etcd::etcdserverpb::response_op::Response;
-use holdfast_state::Answer;
-use holdfast_state::auth::Asked;
+use holdfast_state::CommandResponse;
+use holdfast_state::auth::Access;
 
 use super::kv::{
     delete_request, evaluate, put_request, range_request, revision_of, unexpected_response,
@@ -85,7 +85,7 @@ impl<'a> IntoFuture for Txn<'a> {
         Box::pin(async move {
             let handle = store.handle()?;
             validation::txn(&request, handle.config.max_txn_ops).map_err(Error::from_validation)?;
-            if handle.node.reader().reach(&request) > MAX_TXN_KEYS {
+            if handle.node.reader().estimate_scanned_keys(&request) > MAX_TXN_KEYS {
                 return Err(Error::invalid(format!(
                     "the transaction would read more than {MAX_TXN_KEYS} keys"
                 )));
@@ -93,7 +93,7 @@ impl<'a> IntoFuture for Txn<'a> {
             let response = if validation::is_read_only(&request) {
                 let view = handle
                     .node
-                    .read(&call(&handle), Asked::Txn(&request), false)
+                    .read(&call(&handle), Access::Txn(&request), false)
                     .await
                     .map_err(Error::from_read)?;
                 evaluate(handle, view, move |reader, view, work| {
@@ -102,7 +102,7 @@ impl<'a> IntoFuture for Txn<'a> {
                 .await?
             } else {
                 match store.propose(command::Op::Txn(request)).await? {
-                    Answer::Txn(response) => response,
+                    CommandResponse::Txn(response) => response,
                     _ => return Err(unexpected_response()),
                 }
             };

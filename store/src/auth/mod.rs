@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_state::Auth;
-use holdfast_state::auth::{Caller as Known, Denial};
+use holdfast_state::auth::Caller as Known;
+use holdfast_state::types::auth_error::AuthError;
 pub use sessions::{Session, Sessions, new_token};
 
 /// What a token says.
@@ -61,7 +62,7 @@ impl Caller {
         &'a self,
         auth: &Auth,
         now: impl FnOnce() -> Duration,
-    ) -> Result<Known<'a>, Denial> {
+    ) -> Result<Known<'a>, AuthError> {
         let client = |user: &'a str, revision: u64| {
             Ok(Known::Client {
                 user,
@@ -77,7 +78,7 @@ impl Caller {
                 let revision = session.revision().unwrap_or(auth.revision());
                 client(session.user(), revision)
             }
-            Self::Session(_) | Self::Stranger => Err(Denial::BadToken),
+            Self::Session(_) | Self::Stranger => Err(AuthError::InvalidToken),
             Self::Certificate(user) => client(user, auth.revision()),
         }
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use holdfast_state::LoginChange;
+use holdfast_state::TokenChange;
 use parking_lot::RwLock;
 use ring::digest::{Digest, SHA256, digest};
 use ring::rand::{SecureRandom as _, SystemRandom};
@@ -117,12 +117,12 @@ impl Sessions {
     }
 
     /// Takes over what applied commands did.
-    pub fn changed(&self, changes: &[LoginChange], now: Duration) {
+    pub fn changed(&self, changes: &[TokenChange], now: Duration) {
         for change in changes {
             match change {
-                LoginChange::Began { user, token } => self.began(user, token, now),
-                LoginChange::Ended { user } => self.end_those(|session| *session.user == **user),
-                LoginChange::AllEnded => self.clear(),
+                TokenChange::Issued { user, token } => self.began(user, token, now),
+                TokenChange::Revoked { user } => self.end_those(|session| *session.user == **user),
+                TokenChange::AllRevoked => self.clear(),
             }
         }
     }
@@ -188,7 +188,7 @@ mod tests {
 
     fn log_in(sessions: &Sessions, user: &str, now: Duration) -> String {
         let (token, hash) = new_token().unwrap();
-        let began = LoginChange::Began {
+        let began = TokenChange::Issued {
             user: user.to_owned(),
             token: hash.into(),
         };
@@ -220,13 +220,13 @@ mod tests {
             log_in(&sessions, "bob", START),
         );
         let (anns, bobs) = (find(&ann).unwrap(), find(&bob).unwrap());
-        let ended = LoginChange::Ended {
+        let ended = TokenChange::Revoked {
             user: "ann".to_owned(),
         };
         sessions.changed(&[ended], START);
         assert!(!anns.is_alive(START) && find(&ann).is_none());
         assert!(bobs.is_alive(START) && find(&bob).is_some());
-        sessions.changed(&[LoginChange::AllEnded], START);
+        sessions.changed(&[TokenChange::AllRevoked], START);
         assert!(!bobs.is_alive(START) && find(&bob).is_none());
     }
 

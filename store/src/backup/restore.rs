@@ -10,9 +10,9 @@ use std::sync::Arc;
 
 use holdfast_state::backup::bolt::read::Database;
 use holdfast_state::backup::import;
-use holdfast_state::backup::import::{Beginning, Imported, Summary};
+use holdfast_state::backup::import::{ImportStats, InitialState, Summary};
 use holdfast_state::fs::RealFs;
-use holdfast_state::wal::{Log, LogOptions};
+use holdfast_state::wal::{Wal, WalOptions};
 use holdfast_state::{LogId, Membership, StateEngine, StoredMembership, Vote};
 use parking_lot::Mutex;
 
@@ -75,7 +75,7 @@ pub fn restore(
         ids::restored_cluster_id(&founders, &digest, raised_by, summary.is_auth_enabled);
     let folder = Restoring::begin(&config.data_dir, config.wal_dir.as_deref(), identity)?;
     let is_alone = members.len() == 1;
-    let beginning = Beginning {
+    let beginning = InitialState {
         applied: APPLIED,
         membership: StoredMembership {
             log_id: Some(APPLIED),
@@ -91,7 +91,7 @@ pub fn restore(
         let engine = engine(&folder)?;
         let total = database.size();
         let imported = import::import(&database, &*engine, &beginning, &mut |imported| {
-            let Imported {
+            let ImportStats {
                 bytes, versions, ..
             } = *imported;
             report(Progress::Importing {
@@ -105,7 +105,7 @@ pub fn restore(
     };
     begin_log(&folder, identity, is_alone)?;
     folder.finish()?;
-    let Imported {
+    let ImportStats {
         revision,
         compact_revision,
         versions,
@@ -161,8 +161,8 @@ fn minor(version: &str) -> Option<(u32, u32)> {
 
 /// Makes an empty log that continues after the restored state.
 fn begin_log(folder: &Restoring, identity: Identity, is_alone: bool) -> Result<(), Failure> {
-    let options = LogOptions::new(identity.cluster_id, identity.member_id);
-    let (log, worker, _) = Log::open(Arc::new(RealFs::new(folder.wal())), options)?;
+    let options = WalOptions::new(identity.cluster_id, identity.member_id);
+    let (log, worker, _) = Wal::open(Arc::new(RealFs::new(folder.wal())), options)?;
     let results = Arc::new(Mutex::new(Vec::new()));
     let done = || {
         let results = results.clone();

@@ -5,7 +5,7 @@ use std::io::{self, BufWriter, Read as _, Seek as _, Write as _};
 use std::path::Path;
 
 use holdfast_proto::etcd::etcdserverpb::Member;
-use holdfast_state::backup::export::{self, ExportError, Exported};
+use holdfast_state::backup::export::{self, ExportError, ExportStats};
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
@@ -61,7 +61,7 @@ pub fn export(
     out: &mut File,
     folder: &Path,
     check_cancelled: impl Fn() -> Result<(), String>,
-) -> Result<Exported, ExportError> {
+) -> Result<ExportStats, ExportError> {
     let node = &handle.node;
     let members = handle.members();
     let removed = node.reader().view().members.removed().collect();
@@ -90,7 +90,7 @@ pub fn export(
         }
         Ok(())
     };
-    go_on().map_err(ExportError::Stopped)?;
+    go_on().map_err(ExportError::Cancelled)?;
     let temporary = tempfile::tempfile_in(folder)?;
     let out = BufWriter::with_capacity(1 << 20, out);
     let (mut out, exported) = export::export(node.reader(), out, &temporary, &options, &mut go_on)?;

@@ -94,9 +94,10 @@ pub(super) fn join(
                     continue;
                 }
             };
-            if let Some(reason) =
-                too_old(reply.level, holdfast_state::types::feature_level::newest())
-            {
+            if let Some(reason) = too_old(
+                reply.level,
+                holdfast_state::types::feature_level::max_supported(),
+            ) {
                 return Err(StartError::Join(reason));
             }
             let urls = &config.initial_advertise_peer_urls;

@@ -3,7 +3,7 @@
 use std::io;
 
 use holdfast_state::StoreError;
-use holdfast_state::wal::LogError;
+use holdfast_state::wal::WalError;
 
 use crate::raft;
 use crate::storage::data_dir::DataDirError;
@@ -19,7 +19,7 @@ pub enum StartError {
     DataDir(#[from] DataDirError),
     /// The log cannot be used.
     #[error("cannot open the raft log")]
-    Log(#[from] LogError),
+    Log(#[from] WalError),
     /// The database cannot be used.
     #[error("cannot open the database in {folder}")]
     Store {

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use holdfast_proto::etcd::etcdserverpb::AlarmType;
 use holdfast_state::Alarms;
-use holdfast_state::wal::Log;
+use holdfast_state::wal::Wal;
 use prometheus::IntGaugeVec;
 
 use super::Config;
@@ -12,7 +12,7 @@ use crate::metrics::{self, Metrics};
 use crate::raft::node::Node;
 
 /// Makes each scrape read the figures that other parts of the node keep.
-pub(super) fn keep_current(metrics: &Metrics, node: &Node, log: Log, config: &Config) {
+pub(super) fn keep_current(metrics: &Metrics, node: &Node, log: Wal, config: &Config) {
     let memory = config.memory;
     let budget = [
         ("index+values", memory.values),
@@ -46,7 +46,7 @@ pub(super) fn keep_current(metrics: &Metrics, node: &Node, log: Log, config: &Co
         for (part, bytes) in [("values", view.cached_bytes), ("index", view.index_bytes)] {
             metrics::set(&metrics.memory.with_label_values(&[part]), bytes as u64);
         }
-        let pages = node.reader().holding();
+        let pages = node.reader().retained_stats();
         metrics::set(&metrics.list_views, pages.views as u64);
         metrics::set(
             &metrics.memory.with_label_values(&["list_views"]),

@@ -22,8 +22,8 @@ use holdfast_net::tls::Tls;
 use holdfast_net::url::ListenUrl;
 use holdfast_proto::etcd::etcdserverpb::Member;
 use holdfast_state::engine::memory::MemoryEngine;
-use holdfast_state::wal::{Log, LogOptions};
-use holdfast_state::{Machine, StateEngine, StoreError};
+use holdfast_state::wal::{Wal, WalOptions};
+use holdfast_state::{StateEngine, StateMachine, StoreError};
 
 use self::cluster::Peers;
 pub use self::cluster::{Founding, bootstrap};
@@ -351,7 +351,7 @@ fn start_node(
     peers: Peers,
     services: Services,
     cancelled: Arc<AtomicBool>,
-) -> Result<(Node, RaftThread, Log, Closed), StartError> {
+) -> Result<(Node, RaftThread, Wal, Closed), StartError> {
     let Services {
         metrics,
         admission,
@@ -379,8 +379,8 @@ fn start_node(
     let options = holdfast_state::Options {
         value_budget_bytes: bytes(memory.values),
     };
-    let mut machine = Machine::open(engine, options).map_err(store_error)?;
-    machine.answer_only(member_id, home.boot);
+    let mut machine = StateMachine::open(engine, options).map_err(store_error)?;
+    machine.respond_only_to(member_id, home.boot);
     let members = machine.reader().view().members.clone();
     if config.listen_peer_urls.is_empty() && members.iter().any(|member| member.id != member_id) {
         return Err(StartError::NoPeerPort);
@@ -389,7 +389,7 @@ fn start_node(
         took_ms = millis(began),
         keys = machine.reader().view().index.len(),
         applied_index = machine.applied().map_or(0, |id| id.index),
-        cluster_level = machine.level(),
+        cluster_level = machine.feature_level(),
         "opened the database"
     );
 
@@ -400,21 +400,21 @@ fn start_node(
         admission.clone(),
         clock.clone(),
     );
-    let log_options = LogOptions {
+    let log_options = WalOptions {
         segment_bytes: home.log_bytes,
         tail_bytes: bytes(memory.log_tail),
-        ..LogOptions::new(home.log_cluster_id, member_id)
+        ..WalOptions::new(home.log_cluster_id, member_id)
     };
-    let (log, log_worker, recovered) = Log::open(folder, log_options)?;
+    let (log, log_worker, recovered) = Wal::open(folder, log_options)?;
     if let Some(folder) = &home.folder {
         folder.note_log()?;
     }
-    if let Some(cut) = recovered.cut {
+    if let Some(cut) = recovered.torn_tail {
         tracing::warn!(
             file = cut.file,
             offset = cut.offset,
             bytes = cut.bytes,
-            what = cut.what,
+            what = cut.reason,
             "cut the end of the log that a crash left unfinished; nothing in it was ever acknowledged"
         );
     }
@@ -484,7 +484,7 @@ fn watched_disks(
     home: &Home,
     node: &Node,
     admission: Arc<Admission>,
-    log: &Log,
+    log: &Wal,
 ) -> disk_monitor::Watched {
     let engine = node.engine().clone();
     let folders = home.folder.as_ref();

@@ -7,7 +7,7 @@ mod reconfigure;
 use holdfast_net::url::check_peer;
 use holdfast_proto::command::member_change::{Add, Change, Promote, Remove, Update};
 use holdfast_proto::etcd::etcdserverpb::Member;
-use holdfast_state::Answer;
+use holdfast_state::CommandResponse;
 
 use self::reconfigure::Seen;
 use crate::bootstrap::{MemberHandle, ids};
@@ -147,7 +147,7 @@ async fn propose(
 ) -> Result<Vec<Member>, MembershipError> {
     let description = format!("{change:?}");
     match handle.node.change_members(call, change).await? {
-        Answer::Members(members) => {
+        CommandResponse::Members(members) => {
             tracing::info!(change = description, "changed the members");
             Ok(members)
         }

@@ -7,7 +7,7 @@ mod process;
 
 use std::time::Duration;
 
-use holdfast_state::Operations;
+use holdfast_state::OperationCounts;
 use parking_lot::Mutex;
 use prometheus::core::Collector;
 use prometheus::{
@@ -103,7 +103,7 @@ pub struct Metrics {
     /// Transactions of more than one operation carried out.
     pub txns: IntCounter,
     /// Operations that did not go through the log. A scrape adds them to the figures above.
-    pub reads: Mutex<Operations>,
+    pub reads: Mutex<OperationCounts>,
 
     /// Leases granted.
     pub leases_granted: IntCounter,

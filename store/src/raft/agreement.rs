@@ -18,8 +18,8 @@
 //! at. Once a later entry was applied, the log had been purged up to the mark: if it ends before the mark now, it was
 //! lost.
 
-use holdfast_state::wal::Log;
-use holdfast_state::{LogId, Machine, snapshot};
+use holdfast_state::wal::Wal;
+use holdfast_state::{LogId, StateMachine};
 
 use super::error::StartError;
 use super::log_storage::LogStorage;
@@ -34,10 +34,10 @@ pub enum Agreement {
 }
 
 /// Compares what the state says with what the log holds.
-pub(super) fn of(machine: &Machine, log: &Log) -> Result<Agreement, StartError> {
+pub(super) fn of(machine: &StateMachine, log: &Wal) -> Result<Agreement, StartError> {
     let state = State {
         applied: machine.applied(),
-        installed: snapshot::installed(&*machine.reader().engine())?,
+        installed: holdfast_state::engine::meta::installed(&*machine.reader().engine())?,
     };
     let purged = log.last_purged().map_or(0, |id| id.index);
     let last = log.last().map_or(0, |id| id.index);
@@ -91,14 +91,14 @@ pub fn judge(
     })
 }
 
-fn holds(log: &Log, id: LogId) -> Result<bool, StartError> {
+fn holds(log: &Wal, id: LogId) -> Result<bool, StartError> {
     let entries = log.entries(id.index..id.index + 1, usize::MAX)?;
     Ok(entries.first().is_some_and(|entry| entry.id == id))
 }
 
 impl Agreement {
     /// Changes the log as needed, durably. The log's worker must run.
-    pub(super) async fn establish(self, log: &Log) -> Result<(), StartError> {
+    pub(super) async fn establish(self, log: &Wal) -> Result<(), StartError> {
         let Self::LogBeginsBehind(entry) = self else {
             return Ok(());
         };
@@ -124,7 +124,7 @@ mod tests {
     use holdfast_state::engine::StateEngine as _;
     use holdfast_state::engine::memory::MemoryEngine;
     use holdfast_state::fs::SimFs;
-    use holdfast_state::wal::{LogOptions, Worker};
+    use holdfast_state::wal::{WalOptions, Worker};
     use holdfast_state::{Entry, Options, Payload, Vote};
 
     use super::*;
@@ -143,7 +143,7 @@ mod tests {
     };
 
     /// A log with these entries, purged up to one of them.
-    fn log(ids: &[(u64, u64)], purged: Option<(u64, u64)>) -> (SimFs, Log, Worker) {
+    fn log(ids: &[(u64, u64)], purged: Option<(u64, u64)>) -> (SimFs, Wal, Worker) {
         let disk = SimFs::new(1);
         let (log, mut worker, _) = open(&disk);
         log.save_vote(VOTE, Box::new(|done| done.unwrap()));
@@ -156,14 +156,14 @@ mod tests {
         (disk, log, worker)
     }
 
-    fn open(disk: &SimFs) -> (Log, Worker, holdfast_state::wal::Recovered) {
-        Log::open(Arc::new(disk.clone()), LogOptions::new(1, 1)).unwrap()
+    fn open(disk: &SimFs) -> (Wal, Worker, holdfast_state::wal::Recovered) {
+        Wal::open(Arc::new(disk.clone()), WalOptions::new(1, 1)).unwrap()
     }
 
     /// A machine that goes on from a state that was installed at the first of these entries.
-    fn installed_at(ids: &[(u64, u64)]) -> Machine {
+    fn installed_at(ids: &[(u64, u64)]) -> StateMachine {
         let other = Arc::new(MemoryEngine::new());
-        let mut source = Machine::open(other.clone(), Options::default()).unwrap();
+        let mut source = StateMachine::open(other.clone(), Options::default()).unwrap();
         let (term, index) = ids[0];
         source.apply(&[entry(term, index)]).unwrap();
         other.flush().unwrap();
@@ -175,8 +175,9 @@ mod tests {
         machine
     }
 
-    fn applied(ids: &[(u64, u64)]) -> Machine {
-        let mut machine = Machine::open(Arc::new(MemoryEngine::new()), Options::default()).unwrap();
+    fn applied(ids: &[(u64, u64)]) -> StateMachine {
+        let mut machine =
+            StateMachine::open(Arc::new(MemoryEngine::new()), Options::default()).unwrap();
         for &(term, index) in ids {
             machine.apply(&[entry(term, index)]).unwrap();
         }
@@ -184,7 +185,7 @@ mod tests {
     }
 
     /// Checks that the log is emptied and then agrees with the state, also after a crash at any point.
-    fn is_cleared_up(machine: &Machine, (disk, log, mut worker): (SimFs, Log, Worker)) {
+    fn is_cleared_up(machine: &StateMachine, (disk, log, mut worker): (SimFs, Wal, Worker)) {
         let expected = machine.applied().unwrap();
         let agreement = of(machine, &log).unwrap();
         assert_eq!(agreement, Agreement::LogBeginsBehind(expected));

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use holdfast_state::lease::LeaseChange;
 use holdfast_state::snapshot::Received;
-use holdfast_state::{Auth, Entry, Machine, SnapshotName, StateEngine, StoreError};
+use holdfast_state::{Auth, Entry, SnapshotMeta, StateEngine, StateMachine, StoreError};
 use tokio::sync::oneshot;
 
 use super::Core;
@@ -29,14 +29,14 @@ pub enum Job {
     /// Flush the state to disk.
     Flush {
         /// Gets the name of what is durable then; none if nothing was ever applied.
-        done: oneshot::Sender<Option<SnapshotName>>,
+        done: oneshot::Sender<Option<SnapshotMeta>>,
         /// Told when it ended.
         ended: Done,
     },
     /// Name what is durable already.
     Durable {
         /// Gets the name, if anything is.
-        done: oneshot::Sender<Option<SnapshotName>>,
+        done: oneshot::Sender<Option<SnapshotMeta>>,
         /// Told when it ended.
         ended: Done,
     },
@@ -101,7 +101,7 @@ const WARM_VALUES: usize = 128;
 
 /// Owns the machine.
 pub struct ApplyWorker {
-    machine: Machine,
+    machine: StateMachine,
     core: Arc<Core>,
     queue: Arc<Queue<Job>>,
     /// Users and roles, as the hub last heard of them.
@@ -118,11 +118,11 @@ pub struct ApplyWorker {
 
 impl ApplyWorker {
     /// A worker and the way to it.
-    pub fn new(machine: Machine, core: Arc<Core>) -> (Self, Jobs) {
+    pub fn new(machine: StateMachine, core: Arc<Core>) -> (Self, Jobs) {
         let queue = Queue::new();
         (
             Self {
-                level: machine.level(),
+                level: machine.feature_level(),
                 auth: core.reader.view().auth.clone(),
                 is_marked: registry_guard::is_set(&core.reader.view()),
                 machine,
@@ -143,14 +143,14 @@ impl ApplyWorker {
             for change in &outcome.leases {
                 match change {
                     LeaseChange::Granted { .. } => self.core.metrics.leases_granted.inc(),
-                    LeaseChange::Ended { .. } => self.core.metrics.leases_revoked.inc(),
-                    LeaseChange::Noted { .. } => {}
+                    LeaseChange::Revoked { .. } => self.core.metrics.leases_revoked.inc(),
+                    LeaseChange::Checkpointed { .. } => {}
                 }
             }
         }
-        if !outcome.logins.is_empty() {
+        if !outcome.tokens.is_empty() {
             let now = self.core.clock.now();
-            self.core.sessions.changed(&outcome.logins, now);
+            self.core.sessions.changed(&outcome.tokens, now);
         }
         // Before anybody can know of it: who has taken a right away may count on the end of watches.
         self.look_at_rights();
@@ -158,7 +158,7 @@ impl ApplyWorker {
             .set_applied(self.machine.applied(), self.machine.membership());
         self.tell_level();
         self.tell_sweep();
-        self.core.answer(outcome.answers);
+        self.core.answer(outcome.results);
         if !outcome.changes.is_empty() {
             self.core.hub.publish(outcome.changes);
         }
@@ -166,7 +166,7 @@ impl ApplyWorker {
     }
 
     fn tell_level(&mut self) {
-        let level = self.machine.level();
+        let level = self.machine.feature_level();
         if level != self.level {
             self.level = level;
             tracing::info!(

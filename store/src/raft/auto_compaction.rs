@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::CompactionRequest;
-use holdfast_state::Refusal;
+use holdfast_state::RequestError;
 
 use super::node::{Call, Node};
 use crate::runtime::Clock;
@@ -38,7 +38,7 @@ where
             .propose(&Call::new(TIMEOUT), Op::Compact(request))
             .await
         {
-            Ok(_) | Err(CallError::Refused(Refusal::Compacted { .. })) => {
+            Ok(_) | Err(CallError::Refused(RequestError::Compacted { .. })) => {
                 tracing::info!(revision = due, "automatic compaction removed old history");
                 schedule.compacted(clock.now(), due);
             }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use holdfast_net::BoxFuture;
-use holdfast_state::Machine;
+use holdfast_state::StateMachine;
 use holdfast_state::engine::memory::MemoryEngine;
 
 use super::Core;
@@ -38,8 +38,8 @@ impl Control for Nobody {
 /// An empty node, and its core.
 pub(crate) fn node(admission: Admission) -> (Node, Arc<Core>) {
     let engine = Arc::new(MemoryEngine::new());
-    let machine =
-        Machine::open(engine, holdfast_state::Options::default()).expect("an empty engine opens");
+    let machine = StateMachine::open(engine, holdfast_state::Options::default())
+        .expect("an empty engine opens");
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
     let (hub, _, _) = Hub::new(
         machine.reader(),
@@ -51,7 +51,7 @@ pub(crate) fn node(admission: Admission) -> (Node, Arc<Core>) {
         cluster_id: 1,
         member_id: 1,
         boot: 1,
-        newest_level: machine.newest_level(),
+        newest_level: machine.max_feature_level(),
         term: Arc::default(),
         clock,
         reader: machine.reader(),

@@ -11,7 +11,7 @@ use futures_util::task::AtomicWaker;
 use holdfast_net::shard::Bulk;
 use holdfast_proto::peer::ForwardRequest;
 use holdfast_proto::peer::forward_reply::Outcome;
-use holdfast_state::{Answered, LogId, Reader, StateEngine, StoreError, StoredMembership};
+use holdfast_state::{CommandResult, LogId, Reader, StateEngine, StoreError, StoredMembership};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
@@ -187,7 +187,7 @@ impl Core {
 
     /// The cluster's level, as far as this member has applied the log.
     pub(crate) fn level(&self) -> u32 {
-        self.reader.view().level
+        self.reader.view().feature_level
     }
 
     /// Queues commands that another member received.
@@ -349,7 +349,7 @@ impl Core {
     }
 
     /// Hands answers to the callers that wait on this member.
-    pub(crate) fn answer(&self, answers: Vec<Answered>) {
+    pub(crate) fn answer(&self, answers: Vec<CommandResult>) {
         self.applied_commands
             .fetch_add(answers.len() as u64, Ordering::Relaxed);
         let now = self.clock.now();
@@ -379,7 +379,7 @@ impl Core {
                     committed.saturating_sub(*proposed),
                     now.saturating_sub(*committed),
                 ];
-                let result = answered.outcome.map_err(CallError::Refused);
+                let result = answered.result.map_err(CallError::Refused);
                 bulk.add(waiter.reply, Proposed { result, stages });
             }
         }

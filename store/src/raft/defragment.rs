@@ -2,8 +2,8 @@
 
 use std::time::Instant;
 
-use holdfast_state::engine::REWRITE_STEP;
-use holdfast_state::{StoreError, Sweep};
+use holdfast_state::engine::MAX_COMPACTION_OVERHEAD;
+use holdfast_state::{GarbageCollector, StoreError};
 
 use super::node::Node;
 use crate::types::error_chain;
@@ -29,7 +29,10 @@ impl Node {
             admission.quota.size()
         };
         let (began, before) = (Instant::now(), sizes());
-        if let Some(reason) = admission.space.lacks_room_for(before.min(REWRITE_STEP)) {
+        if let Some(reason) = admission
+            .space
+            .lacks_room_for(before.min(MAX_COMPACTION_OVERHEAD))
+        {
             tracing::warn!(reason, "did not defragment: too little free disk space");
             return Err(DefragmentError::NoSpace(reason));
         }
@@ -67,7 +70,7 @@ impl Node {
 fn rewrite(node: &Node) -> Result<(), StoreError> {
     // Compacted history may be dropped only when the compaction is durable. So flush first, then rewrite.
     node.engine().flush()?;
-    Sweep::new(node.reader().clone()).raise_horizon()?;
+    GarbageCollector::new(node.reader().clone()).raise_horizon()?;
     node.engine().compact_all()
 }
 
@@ -98,7 +101,7 @@ mod tests {
             });
             node.defragment()
         };
-        assert_eq!(run_with(REWRITE_STEP), Ok(()));
+        assert_eq!(run_with(MAX_COMPACTION_OVERHEAD), Ok(()));
         let reason = "/data has 160 MiB free of 161 MiB needed".to_owned();
         assert_eq!(run_with(0), Err(DefragmentError::NoSpace(reason)));
     }

@@ -3,7 +3,7 @@
 //! Every later leader has what is applied here, since it was committed. If a leader has another entry in its place, an
 //! acknowledged write was lost, here or there. Nothing is taken from it then: this member may hold the only copy.
 
-use holdfast_state::{LogId, Terms, View};
+use holdfast_state::{LogId, TermHistory, View};
 
 /// Whether an entry of the leader's stands where this member has applied another one.
 pub(super) fn contradicts(view: &View, id: LogId) -> bool {
@@ -12,7 +12,7 @@ pub(super) fn contradicts(view: &View, id: LogId) -> bool {
 }
 
 /// Whether a leader's state, which ends with the entry `last` and knows where each term began, lacks what is applied here.
-pub(super) fn contradicts_state(view: &View, last: LogId, terms: &Terms) -> bool {
+pub(super) fn contradicts_state(view: &View, last: LogId, terms: &TermHistory) -> bool {
     match view.applied {
         Some(applied) if applied.index <= last.index => {
             let sent = terms.at(applied.index);
@@ -27,7 +27,7 @@ mod tests {
     use std::sync::Arc;
 
     use holdfast_state::engine::memory::MemoryEngine;
-    use holdfast_state::{Entry, Machine, Options, Payload};
+    use holdfast_state::{Entry, Options, Payload, StateMachine};
 
     use super::*;
 
@@ -36,7 +36,8 @@ mod tests {
     }
 
     fn applied(ids: &[(u64, u64)]) -> Arc<View> {
-        let mut machine = Machine::open(Arc::new(MemoryEngine::new()), Options::default()).unwrap();
+        let mut machine =
+            StateMachine::open(Arc::new(MemoryEngine::new()), Options::default()).unwrap();
         for &(term, index) in ids {
             let entry = Entry {
                 id: id(term, index),
@@ -63,7 +64,7 @@ mod tests {
         let view = applied(&[(1, 1), (1, 2), (3, 3)]);
         let terms = |firsts: &[(u64, u64)]| {
             let firsts = firsts.iter().map(|&(term, index)| id(term, index));
-            Terms::from_firsts(firsts.collect()).unwrap()
+            TermHistory::from_first_entries(firsts.collect()).unwrap()
         };
         assert!(!contradicts_state(
             &view,

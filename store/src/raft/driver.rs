@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use holdfast_net::BoxFuture;
 use holdfast_state::Members;
-use holdfast_state::wal::Log;
+use holdfast_state::wal::Wal;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{AsyncRuntime, Instant as _, ServerState};
 use parking_lot::Mutex;
@@ -50,7 +50,7 @@ pub(super) struct Driver<R: AsyncRuntime> {
     pub(super) core: Arc<Core>,
     pub(super) jobs: Jobs,
     pub(super) flushes: Flushes,
-    pub(super) log: Log,
+    pub(super) log: Wal,
     pub(super) exec: Arc<dyn Exec>,
     pub(super) flush_log_bytes: u64,
     pub(super) keep_log_bytes: u64,
@@ -394,7 +394,7 @@ impl<R: AsyncRuntime> Control for Driver<R> {
         Box::pin(async move {
             hand_over::<R>(&raft, &core).await;
             core.proposals.close(&CallError::Stopped);
-            if log.is_starved() {
+            if log.is_waiting_for_space() {
                 // Consensus may wait for the log, and the log for space that nobody frees: end that first.
                 log.close();
             }
@@ -408,7 +408,7 @@ impl<R: AsyncRuntime> Control for Driver<R> {
             if !core.is_stopping() {
                 let mut flush = pin!(jobs.flush());
                 while R::timeout(TICK, flush.as_mut()).await.is_err() {
-                    if log.is_starved() {
+                    if log.is_waiting_for_space() {
                         log.close();
                     }
                 }

@@ -3,7 +3,7 @@
 use std::io;
 
 use holdfast_state::StoreError;
-use holdfast_state::wal::LogError;
+use holdfast_state::wal::WalError;
 
 use crate::storage::peer_progress::REPLACE;
 use crate::types::CallError;
@@ -57,7 +57,7 @@ pub enum StartError {
     SenselessTerm(u64),
     /// The log cannot be read.
     #[error("the raft log cannot be read")]
-    Log(#[from] LogError),
+    Log(#[from] WalError),
     /// No leader within the time a start may take.
     #[error("no leader was elected: {0}")]
     NoLeader(CallError),

@@ -18,7 +18,7 @@ use crate::types::CallError;
 pub(super) fn next<R: AsyncRuntime>(raft: &RaftOf<R>, core: &Core, memory: &Memory) -> u32 {
     let view = core.reader.view();
     // The usual case: nobody needs to know more than the cluster's level.
-    if view.level >= core.newest_level {
+    if view.feature_level >= core.newest_level {
         return core.newest_level;
     }
     let receiver = raft.metrics();
@@ -29,7 +29,7 @@ pub(super) fn next<R: AsyncRuntime>(raft: &RaftOf<R>, core: &Core, memory: &Memo
     let others = nodes.map(|(id, _)| *id).chain(members);
     let others = others.filter(|id| *id != core.member_id);
     common(
-        view.level,
+        view.feature_level,
         core.newest_level,
         others.map(|id| memory.level(id)),
     )
@@ -57,7 +57,7 @@ pub(crate) fn check(core: &Core, op: &mut Op) -> Result<(), CallError> {
     {
         *op = Op::NextPut(std::mem::take(put));
     }
-    match feature_level::of(Some(&*op)) {
+    match feature_level::required_by(Some(&*op)) {
         Some(feature_level::OLDEST) => Ok(()),
         Some(needed) if needed <= core.level() => Ok(()),
         _ => Err(CallError::NotKnownToAll),

@@ -3,13 +3,13 @@
 use std::io;
 use std::sync::Arc;
 
-use holdfast_state::{SnapshotName, StateEngine, StoreError, mutant, snapshot};
+use holdfast_state::{SnapshotMeta, StateEngine, StoreError, mutant};
 use tokio::sync::oneshot;
 
 use super::Core;
 use crate::runtime::{Queue, Work};
 
-type Named = oneshot::Sender<Result<Option<SnapshotName>, io::Error>>;
+type Named = oneshot::Sender<Result<Option<SnapshotMeta>, io::Error>>;
 
 /// The way to the flush worker.
 #[derive(Clone)]
@@ -19,7 +19,7 @@ pub struct Flushes {
 
 impl Flushes {
     /// Flushes what is applied by now, and names what is durable then.
-    pub(super) async fn flush(&self) -> Result<Option<SnapshotName>, io::Error> {
+    pub(super) async fn flush(&self) -> Result<Option<SnapshotMeta>, io::Error> {
         let (done, named) = oneshot::channel();
         let ended = || io::Error::other("the flush worker ended");
         self.queue.push(done).map_err(|_| ended())?;
@@ -49,12 +49,12 @@ impl FlushWorker {
         (worker, Flushes { queue })
     }
 
-    fn flush(&self, engine: &dyn StateEngine) -> Result<Option<SnapshotName>, StoreError> {
+    fn flush(&self, engine: &dyn StateEngine) -> Result<Option<SnapshotMeta>, StoreError> {
         if mutant::is_on("purge-before-flush") {
-            return snapshot::current(engine);
+            return holdfast_state::engine::meta::current(engine);
         }
         engine.flush()?;
-        snapshot::durable(engine)
+        holdfast_state::engine::meta::durable(engine)
     }
 }
 

@@ -13,7 +13,7 @@ use holdfast_proto::peer::{
     ReadIndexRequest, Remembered, SnapshotReply, SnapshotRequest, TransferLeaderReply,
     TransferLeaderRequest, Vote, VoteReply, VoteRequest,
 };
-use holdfast_state::wal::Log;
+use holdfast_state::wal::Wal;
 use openraft::raft::StreamAppendError;
 use openraft::{AsyncRuntime, ReadPolicy};
 use tokio::sync::mpsc;
@@ -33,7 +33,7 @@ const FORWARDED_AT_ONCE: usize = 16;
 pub(super) struct Local<R: AsyncRuntime> {
     pub(super) raft: RaftOf<R>,
     pub(super) core: Arc<Core>,
-    pub(super) log: Log,
+    pub(super) log: Wal,
     pub(super) incoming: Incoming,
     pub(super) greeter: Arc<Greeter>,
 }
@@ -55,11 +55,11 @@ fn takes_part(core: &Core) -> Result<(), LinkError> {
 }
 
 /// The term that this member is in.
-fn own_term(log: &Log) -> u64 {
+fn own_term(log: &Wal) -> u64 {
     log.vote().map_or(0, |vote| vote.term)
 }
 
-fn here(core: &Core, log: &Log) -> wire::Here {
+fn here(core: &Core, log: &Wal) -> wire::Here {
     wire::Here {
         member: core.member_id,
         term: own_term(log),
@@ -91,7 +91,7 @@ fn outvote(reply: &mut AppendReply, member: u64) {
 }
 
 /// Whether a leader that is not deposed has sent an entry that differs from the one applied here.
-fn contradicts(core: &Core, log: &Log, request: &AppendRequest) -> bool {
+fn contradicts(core: &Core, log: &Wal, request: &AppendRequest) -> bool {
     let entries = request.entries.iter().map(|entry| &entry.id);
     let applied = core.applied_index();
     let mut ids = std::iter::once(&request.previous)
@@ -117,7 +117,7 @@ fn contradicts(core: &Core, log: &Log, request: &AppendRequest) -> bool {
 
 /// The leader's committed entry, or the last one sent if that is older: a leader may have committed more than it has
 /// sent so far. Consensus compares log ids by their terms first, and might look for entries that are not there.
-fn committed_here(log: &Log, request: &AppendRequest) -> Option<LogId> {
+fn committed_here(log: &Wal, request: &AppendRequest) -> Option<LogId> {
     let committed = request.committed?;
     let last = request
         .entries

@@ -294,7 +294,7 @@ async fn left_here(core: &Core, id: i64) -> Result<Option<LeaseLeft>, CallError>
     let Some(term) = core.lessor.term() else {
         return Err(CallError::LeaderChanged);
     };
-    let granted = core.reader.leases().term(id);
+    let granted = core.reader.leases().lease_ttl(id);
     let left = core.lessor.left(id, core.clock.now());
     core.follow_leadership();
     if core.lessor.term() != Some(term) {

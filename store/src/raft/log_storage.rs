@@ -6,7 +6,7 @@ use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
 use futures_util::{Stream, stream};
-use holdfast_state::wal::Log;
+use holdfast_state::wal::Wal;
 use holdfast_state::{Entry, mutant};
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
 use openraft::type_config::alias::{LogIdOf, VoteOf};
@@ -23,7 +23,7 @@ const READ_BYTES: usize = 4 << 20;
 
 /// The log, for writing.
 pub struct LogStorage {
-    log: Log,
+    log: Wal,
     /// Told when more is synced; absent in openraft's storage suite.
     core: Option<Arc<Core>>,
 }
@@ -31,19 +31,19 @@ pub struct LogStorage {
 /// The log, for reading.
 #[derive(Clone)]
 pub struct LogReader {
-    log: Log,
+    log: Wal,
 }
 
 impl LogStorage {
     /// openraft's view of `log`.
-    pub fn new(log: Log, core: Option<Arc<Core>>) -> Self {
+    pub fn new(log: Wal, core: Option<Arc<Core>>) -> Self {
         Self { log, core }
     }
 
     /// Hands a change to the log and waits until it is on disk.
     pub(super) async fn durably(
         &self,
-        change: impl FnOnce(&Log, holdfast_state::wal::Done),
+        change: impl FnOnce(&Wal, holdfast_state::wal::Callback),
     ) -> Result<(), io::Error> {
         let (done, synced) = oneshot::channel();
         // A closed channel means that openraft gave up waiting; there is nobody to tell.
@@ -54,7 +54,7 @@ impl LogStorage {
     }
 }
 
-fn damaged(error: holdfast_state::wal::LogError) -> io::Error {
+fn damaged(error: holdfast_state::wal::WalError) -> io::Error {
     io::Error::other(error)
 }
 
@@ -118,7 +118,7 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogReader {
         let entries = match self.log.entries(start..end, READ_BYTES) {
             // Only replication reads here. A task that openraft has replaced or is closing may still ask for entries that
             // were purged or truncated since. An error would stop this member; without entries it sends a heartbeat.
-            Err(holdfast_state::wal::LogError::Absent { .. }) => Vec::new(),
+            Err(holdfast_state::wal::WalError::Unavailable { .. }) => Vec::new(),
             entries => entries.map_err(damaged)?,
         };
         Ok(entries.into_iter().map(raft_entry).collect())
@@ -242,7 +242,7 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStorage {
 mod tests {
     use futures_util::FutureExt as _;
     use holdfast_state::fs::SimFs;
-    use holdfast_state::wal::{LogOptions, Worker};
+    use holdfast_state::wal::{WalOptions, Worker};
     use holdfast_state::{LogId, Payload, StoredMembership};
     use openraft::impls::TokioRuntime;
     use openraft::type_config::TypeConfigExt as _;
@@ -261,7 +261,7 @@ mod tests {
 
     fn open() -> (LogStorage, Worker, Arc<Core>) {
         let (_, core) = bare::node(crate::storage::write_gate::Admission::default());
-        let (log, worker, _) = Log::open(Arc::new(SimFs::new(1)), LogOptions::new(1, 1)).unwrap();
+        let (log, worker, _) = Wal::open(Arc::new(SimFs::new(1)), WalOptions::new(1, 1)).unwrap();
         (LogStorage::new(log, Some(core.clone())), worker, core)
     }
 

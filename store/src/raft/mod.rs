@@ -65,8 +65,8 @@ pub use log_storage::{LogReader, LogStorage};
 /// The runtime interface that consensus runs on; the simulation implements it.
 pub use openraft::AsyncRuntime;
 pub use start::{Beginning, NodeOptions, start};
-pub use state_machine::{SnapshotHandle, StateMachine, received};
+pub use state_machine::{SnapshotHandle, StateMachineAdapter, received};
 pub(crate) use thread::RaftThread;
 pub use types::Types;
 
-type RaftOf<R> = openraft::Raft<Types<R>, StateMachine>;
+type RaftOf<R> = openraft::Raft<Types<R>, StateMachineAdapter>;

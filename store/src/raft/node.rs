@@ -17,8 +17,9 @@ use holdfast_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
 use holdfast_proto::etcd::etcdserverpb::{
     AlarmRequest, AlarmType, LeaseGrantRequest, LeaseGrantResponse, RangeRequest, ResponseHeader,
 };
-use holdfast_state::auth::{Asked, Caller as Known, Denial};
-use holdfast_state::{Answer, Auth, Reader, StateEngine, View};
+use holdfast_state::auth::{Access, Caller as Known};
+use holdfast_state::types::auth_error::AuthError;
+use holdfast_state::{Auth, CommandResponse, Reader, StateEngine, View};
 
 use super::{Core, feature_level};
 use crate::auth::{Caller, Sessions};
@@ -80,7 +81,7 @@ impl Call {
     }
 }
 
-fn denied(denial: Denial) -> CallError {
+fn denied(denial: AuthError) -> CallError {
     CallError::Refused(denial.into())
 }
 
@@ -135,12 +136,12 @@ impl Node {
     pub fn judge<'a>(
         &self,
         caller: &'a Caller,
-        asked: Asked<'_>,
+        asked: Access<'_>,
         auth: &Auth,
-    ) -> Result<Known<'a>, Denial> {
+    ) -> Result<Known<'a>, AuthError> {
         let core = &self.inner.core;
         let known = caller.known(auth, || core.clock.now())?;
-        auth.permits(known, asked, core.reader.leases())?;
+        auth.authorize(known, asked, core.reader.leases())?;
         Ok(known)
     }
 
@@ -148,7 +149,7 @@ impl Node {
     pub async fn permit<'a>(
         &self,
         call: &'a Call,
-        asked: Asked<'_>,
+        asked: Access<'_>,
     ) -> Result<Known<'a>, CallError> {
         let judged = self.judge(&call.caller, asked, &self.reader().view().auth);
         match judged {
@@ -166,7 +167,7 @@ impl Node {
     pub async fn read(
         &self,
         call: &Call,
-        asked: Asked<'_>,
+        asked: Access<'_>,
         is_serializable: bool,
     ) -> Result<Arc<View>, CallError> {
         if !is_serializable {
@@ -187,8 +188,8 @@ impl Node {
     async fn judge_again<'a>(
         &self,
         call: &'a Call,
-        asked: Asked<'_>,
-        first: Denial,
+        asked: Access<'_>,
+        first: AuthError,
     ) -> Result<(Known<'a>, Arc<View>), CallError> {
         if self.read_barrier(call).await.is_err() {
             return Err(denied(first));
@@ -200,19 +201,19 @@ impl Node {
 
     /// Puts a write through consensus, if the caller may do it and there is room for it. Returns once this member has
     /// applied it.
-    pub async fn propose(&self, call: &Call, op: Op) -> Result<Answer, CallError> {
+    pub async fn propose(&self, call: &Call, op: Op) -> Result<CommandResponse, CallError> {
         if matches!(&op, Op::Txn(txn) if validation::is_too_deep(txn)) {
             return Err(CallError::TooLarge);
         }
         let core = &self.inner.core;
         let sender = if core.enforces_rights() {
-            self.permit(call, Asked::Command(&op)).await?
+            self.permit(call, Access::Command(&op)).await?
         } else {
             call.caller.unnamed()
         };
         let is_alarm_on = || {
             let alarms = &core.reader.view().alarms;
-            alarms.is_on_of(AlarmType::Nospace, core.member_id)
+            alarms.is_active_for(AlarmType::Nospace, core.member_id)
         };
         match core.admission.judge(&op, &*core.engine, is_alarm_on) {
             Verdict::Welcome(accepted) => self.submit(call, sender, op, Some(accepted)).await,
@@ -241,14 +242,18 @@ impl Node {
             request.id = random.cast_signed() & i64::MAX;
         }
         match self.propose(call, Op::LeaseGrant(request)).await? {
-            Answer::LeaseGrant(response) => Ok(response),
+            CommandResponse::LeaseGrant(response) => Ok(response),
             _ => Err(CallError::unexpected_response()),
         }
     }
 
     /// Changes the table of members, and returns it. A removal returns only once the quorum has shrunk: the operator may
     /// switch the removed machine off right after that.
-    pub async fn change_members(&self, call: &Call, change: Change) -> Result<Answer, CallError> {
+    pub async fn change_members(
+        &self,
+        call: &Call,
+        change: Change,
+    ) -> Result<CommandResponse, CallError> {
         let until = self.inner.core.clock.now() + call.timeout;
         let removed = match &change {
             Change::Remove(remove) => Some(remove.id),
@@ -292,7 +297,7 @@ impl Node {
         sender: Known<'_>,
         mut op: Op,
         accepted: Option<Accepted>,
-    ) -> Result<Answer, CallError> {
+    ) -> Result<CommandResponse, CallError> {
         let core = &self.inner.core;
         feature_level::check(core, &mut op)?;
         let (user, auth_revision) = match sender {
@@ -349,7 +354,7 @@ impl Node {
         let core = &self.inner.core;
         core.lessor.by_deadline().unwrap_or_else(|| {
             let mut all = core.reader.leases().all();
-            all.sort_unstable_by_key(|(id, term)| (term.left(), *id));
+            all.sort_unstable_by_key(|(id, term)| (term.remaining_ttl(), *id));
             all.into_iter().map(|(id, _)| id).collect()
         })
     }
@@ -381,7 +386,8 @@ impl Node {
     /// Notes an answered range, so that the next pages of the same list are read in the same way.
     pub fn note_page(&self, view: &Arc<View>, request: &RangeRequest, more: bool) {
         let core = &self.inner.core;
-        core.reader.note_page(view, request, more, core.clock.now());
+        core.reader
+            .record_page(view, request, more, core.clock.now());
     }
 
     /// Where watchers register.

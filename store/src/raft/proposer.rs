@@ -159,7 +159,7 @@ impl Proposals {
             let is_understood = batch == Batch::default()
                 && commands.len() == count
                 && commands.iter().all(|one| {
-                    holdfast_state::types::feature_level::is_known(one.op.as_ref(), level)
+                    holdfast_state::types::feature_level::is_supported(one.op.as_ref(), level)
                 });
             is_understood.then_some(commands)
         });
@@ -561,7 +561,7 @@ mod tests {
     use futures_util::FutureExt as _;
     use holdfast_proto::command::command::Op;
     use holdfast_proto::etcd::etcdserverpb::PutRequest;
-    use holdfast_state::{Answered, Refusal};
+    use holdfast_state::{CommandResult, RequestError};
 
     use super::*;
     use crate::raft::bare;
@@ -596,11 +596,11 @@ mod tests {
         core.expect(1, waiters, accepted);
         core.expire();
         assert!(!fits(5_000), "it is in the log, and nobody waits for it");
-        core.answer(vec![Answered {
+        core.answer(vec![CommandResult {
             member: 1,
             boot: 1,
             sequence: 1,
-            outcome: Err(Refusal::KeyNotFound),
+            result: Err(RequestError::KeyNotFound),
         }]);
         assert!(fits(5_000), "it has its outcome");
     }
@@ -662,11 +662,11 @@ mod tests {
             core.expect(first, waiters.collect(), Vec::new());
         };
         let answer = |sequence| {
-            core.answer(vec![Answered {
+            core.answer(vec![CommandResult {
                 member: 1,
                 boot: 1,
                 sequence,
-                outcome: Err(Refusal::KeyNotFound),
+                result: Err(RequestError::KeyNotFound),
             }]);
         };
 

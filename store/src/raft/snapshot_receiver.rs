@@ -6,8 +6,9 @@ use futures_util::StreamExt as _;
 use holdfast_proto::peer::snapshot_reply::{Have, Result as Answered};
 use holdfast_proto::peer::snapshot_request::Part;
 use holdfast_proto::peer::{SnapshotReply, SnapshotRequest};
-use holdfast_state::snapshot::{Manifest, ReceiveError, Receiver};
-use holdfast_state::{LogId, Terms};
+use holdfast_state::engine::checkpoint::Manifest;
+use holdfast_state::snapshot::{ReceiveError, Receiver};
+use holdfast_state::{LogId, TermHistory};
 use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
@@ -26,7 +27,7 @@ impl Incoming {
     /// Keeps what arrived, so that the sender can resume there, unless another stream is further by now.
     fn keep(&self, receiver: Receiver) {
         let mut kept = self.0.lock();
-        let at = |receiver: &Receiver| (receiver.have().file, receiver.have().offset);
+        let at = |receiver: &Receiver| (receiver.position().file, receiver.position().offset);
         if kept.as_ref().is_none_or(|other| {
             other.manifest() != receiver.manifest() || at(other) < at(&receiver)
         }) {
@@ -86,9 +87,9 @@ async fn take_all<R: AsyncRuntime>(
         term: first.term,
         index: first.index,
     });
-    let terms = Terms::from_firsts(firsts.collect())
+    let terms = TermHistory::from_first_entries(firsts.collect())
         .ok_or_else(|| LinkError::Refused("the terms of a snapshot make no sense".to_owned()))?;
-    if divergence::contradicts_state(&core.reader.view(), manifest.name.applied, &terms) {
+    if divergence::contradicts_state(&core.reader.view(), manifest.meta.applied, &terms) {
         core.contradicted();
         return Err(LinkError::Refused(
             "this member has applied an entry that is not in the snapshot".to_owned(),
@@ -100,20 +101,20 @@ async fn take_all<R: AsyncRuntime>(
         None => {
             tracing::info!(
                 bytes = manifest.size(),
-                applied_index = manifest.name.applied.index,
+                applied_index = manifest.meta.applied.index,
                 "this member is far behind: receiving the leader's state"
             );
             let core = core.clone();
             blocking::<R, _>(move || core.databases.receive(manifest)).await??
         }
     };
-    let have = receiver.have();
+    let have = receiver.position();
     let _ = replies.send(reply(Answered::Have(Have {
         file: u32::try_from(have.file).unwrap_or(u32::MAX),
         offset: have.offset,
     })));
     let files = receiver.manifest().files.len();
-    while receiver.have().file < files {
+    while receiver.position().file < files {
         let Some(part) = requests.next().await.and_then(|request| request.part) else {
             incoming.keep(receiver);
             return Err(left());
@@ -133,7 +134,7 @@ async fn take_all<R: AsyncRuntime>(
         if let Err(error) = taken {
             return Err(match error {
                 // Worth another try: the sender asks how far it is, and goes on from there.
-                ReceiveError::Order { .. } | ReceiveError::Checksum { .. } => {
+                ReceiveError::OutOfOrder { .. } | ReceiveError::Checksum { .. } => {
                     incoming.keep(receiver);
                     LinkError::Broken(error_chain(&error))
                 }
@@ -142,7 +143,7 @@ async fn take_all<R: AsyncRuntime>(
         }
     }
     let arrived = blocking::<R, _>(move || receiver.finish()).await??;
-    let index = arrived.name().applied.index;
+    let index = arrived.meta().applied.index;
     let snapshot = received::<R>(arrived, vote.leader_id.term).ok_or_else(|| {
         LinkError::Refused("the snapshot is of a later term than its sender".to_owned())
     })?;

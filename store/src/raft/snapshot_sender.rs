@@ -11,7 +11,7 @@ use holdfast_proto::peer::snapshot_reply::{Have, Result as Answered};
 use holdfast_proto::peer::snapshot_request::{Begin, Chunk, EndFile, Part};
 use holdfast_proto::peer::{LogId, SnapshotRequest, Vote};
 use holdfast_state::Reader;
-use holdfast_state::snapshot::{CHUNK, Checkpoint};
+use holdfast_state::engine::checkpoint::{Checkpoint, MAX_CHUNK_BYTES};
 use openraft::AsyncRuntime;
 use tokio::sync::mpsc;
 
@@ -64,7 +64,7 @@ pub(super) async fn send<R: AsyncRuntime>(
     tracing::info!(
         member = format!("{to:x}"),
         bytes,
-        applied_index = checkpoint.name().applied.index,
+        applied_index = checkpoint.meta().applied.index,
         "sending the whole state to a member that is far behind"
     );
     let mut failed = LinkError::NotConnected(to);
@@ -97,7 +97,7 @@ async fn attempt<R: AsyncRuntime>(
     let requests = stream::poll_fn(move |context| receiver.poll_recv(context));
     let opened = link.snapshot(Box::pin(requests));
     let view = reader.view();
-    let terms = view.terms.firsts().iter().map(|first| LogId {
+    let terms = view.terms.first_entries().iter().map(|first| LogId {
         term: first.term,
         index: first.index,
     });
@@ -178,7 +178,7 @@ async fn chunks<R: AsyncRuntime>(
         loop {
             let reading = checkpoint.clone();
             let read = R::spawn_blocking(move || {
-                let mut buffer = vec![0; CHUNK];
+                let mut buffer = vec![0; MAX_CHUNK_BYTES];
                 let length = reading.read(file, offset, &mut buffer)?;
                 buffer.truncate(length);
                 Ok::<_, holdfast_state::StoreError>(Bytes::from(buffer))

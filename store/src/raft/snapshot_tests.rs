@@ -10,12 +10,12 @@ use futures_util::stream;
 use holdfast_proto::command::command::Op;
 use holdfast_proto::command::{Batch, Command};
 use holdfast_proto::etcd::etcdserverpb::{PutRequest, RangeRequest};
-use holdfast_state::engine::place::Place;
+use holdfast_state::engine::checkpoint::Checkpoint;
+use holdfast_state::engine::dirs::DbDirs;
 use holdfast_state::engine::rocks::{RocksEngine, RocksOptions};
 use holdfast_state::fs::RealFs;
-use holdfast_state::snapshot::Checkpoint;
-use holdfast_state::wal::{Log, LogOptions};
-use holdfast_state::{BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Machine, Options, Payload};
+use holdfast_state::wal::{Wal, WalOptions};
+use holdfast_state::{BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Options, Payload, StateMachine};
 use openraft::RaftSnapshotBuilder;
 use openraft::impls::TokioRuntime;
 use openraft::storage::RaftStateMachine;
@@ -29,7 +29,7 @@ use super::core::Parts;
 use super::flush::{FlushWorker, Flushes};
 use super::start::LogWork;
 use super::types::{raft_entry, raft_id};
-use super::{Core, LogStorage, SnapshotHandle, StateMachine, Types, received};
+use super::{Core, LogStorage, SnapshotHandle, StateMachineAdapter, Types, received};
 use crate::metrics::Metrics;
 use crate::runtime::{Clock, Exec, SystemClock, Threads};
 use crate::storage::databases::Databases;
@@ -42,8 +42,8 @@ type Snapshot = SnapshotOf<Types<Runtime>, SnapshotHandle>;
 /// A member without consensus.
 struct Member {
     core: Arc<Core>,
-    machine: StateMachine,
-    log: Log,
+    machine: StateMachineAdapter,
+    log: Wal,
     jobs: Jobs,
     flushes: Flushes,
     exec: Threads,
@@ -55,12 +55,12 @@ impl Member {
     async fn open(folder: &Path) -> Self {
         let wal = folder.join("wal");
         std::fs::create_dir_all(&wal).unwrap();
-        let options = LogOptions {
+        let options = WalOptions {
             segment_bytes: 1 << 16,
-            ..LogOptions::new(1, 1)
+            ..WalOptions::new(1, 1)
         };
-        let (log, worker, _) = Log::open(Arc::new(RealFs::new(wal)), options).unwrap();
-        let place = Arc::new(Place::open(folder).unwrap());
+        let (log, worker, _) = Wal::open(Arc::new(RealFs::new(wal)), options).unwrap();
+        let place = Arc::new(DbDirs::open(folder).unwrap());
         let current = place.current().unwrap();
         let (any, closed) = AnyOpen::new();
         let metrics = Arc::new(Metrics::new());
@@ -74,7 +74,7 @@ impl Member {
             ))
         };
         let (databases, engine) = Databases::open(place, &current, 0, Box::new(open)).unwrap();
-        let machine = Machine::open(engine, Options::default()).unwrap();
+        let machine = StateMachine::open(engine, Options::default()).unwrap();
         let agreement = agreement::of(&machine, &log).unwrap();
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
         let (hub, hub_worker, catch_up) = Hub::new(
@@ -87,7 +87,7 @@ impl Member {
             cluster_id: 1,
             member_id: 1,
             boot: 1,
-            newest_level: machine.newest_level(),
+            newest_level: machine.max_feature_level(),
             term: Arc::default(),
             clock,
             reader: machine.reader(),
@@ -108,7 +108,7 @@ impl Member {
         exec.start("flush", Box::new(flush));
         exec.start("hub", Box::new(hub_worker));
         exec.start("catch-up", Box::new(catch_up));
-        let machine = StateMachine::new(
+        let machine = StateMachineAdapter::new(
             core.clone(),
             jobs.clone(),
             flushes.clone(),
@@ -211,7 +211,7 @@ fn entry(index: u64) -> Entry {
 /// Copies a snapshot's files, as the network does.
 fn send(checkpoint: &Checkpoint, to: &Databases) -> holdfast_state::snapshot::Received {
     let mut receiver = to.receive(checkpoint.manifest().clone()).unwrap();
-    let mut buffer = vec![0; holdfast_state::snapshot::CHUNK];
+    let mut buffer = vec![0; holdfast_state::engine::checkpoint::MAX_CHUNK_BYTES];
     for (number, file) in checkpoint.manifest().files.iter().enumerate() {
         let mut offset = 0;
         while offset < file.size {
@@ -255,7 +255,7 @@ async fn an_installed_snapshot_is_there_at_once_and_after_a_restart() {
     // The files hold the newest state, so a leader of an older term must not send them.
     assert!(named.snapshot.checkpoint(1).unwrap().is_none());
     let checkpoint = named.snapshot.checkpoint(2).unwrap().unwrap();
-    assert_eq!(checkpoint.name().applied, entry(60).id);
+    assert_eq!(checkpoint.meta().applied, entry(60).id);
 
     let mut member = Member::open(two.path()).await;
     member.apply(1..=10).await;
@@ -277,7 +277,7 @@ async fn an_installed_snapshot_is_there_at_once_and_after_a_restart() {
     // The old database is there as long as somebody reads it.
     assert!(two.path().join("db/CURRENT").exists());
     assert!(
-        holdfast_state::snapshot::current(&*old.engine)
+        holdfast_state::engine::meta::current(&*old.engine)
             .unwrap()
             .is_some()
     );

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use holdfast_state::wal::{Log, Worker};
-use holdfast_state::{LogId, Machine, Members, mutant};
+use holdfast_state::wal::{Wal, Worker};
+use holdfast_state::{LogId, Members, StateMachine, mutant};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{InitializeError, RaftError};
 use openraft::{AsyncRuntime, SnapshotPolicy};
@@ -24,7 +24,7 @@ use super::log_storage::LogStorage;
 use super::network::Peers;
 use super::node::{Call, Node};
 use super::snapshot_receiver::Incoming;
-use super::state_machine::StateMachine;
+use super::state_machine::StateMachineAdapter;
 use super::{Core, RaftOf, agreement, handshake, lease, membership, proposer, read_index};
 use crate::metrics::Metrics;
 use crate::runtime::{Clock, Exec, Work};
@@ -89,9 +89,9 @@ pub struct NodeOptions {
     /// How often members compare what they hold; none for never.
     pub compare_every: Option<Duration>,
     /// The state.
-    pub machine: Machine,
+    pub machine: StateMachine,
     /// The log.
-    pub log: Log,
+    pub log: Wal,
     /// Its writer.
     pub log_worker: Worker,
     /// Where events go.
@@ -152,7 +152,7 @@ pub(super) async fn start_cancellable<R: AsyncRuntime>(
 ) -> Result<Node, StartError> {
     let agreement = agreement::of(&options.machine, &options.log)?;
     let voted = options.log.vote().map_or(0, |vote| vote.term);
-    if voted > LogId::MOST {
+    if voted > LogId::MAX_VALUE {
         return Err(StartError::SenselessTerm(voted));
     }
     let log = options.log.clone();
@@ -160,7 +160,7 @@ pub(super) async fn start_cancellable<R: AsyncRuntime>(
         cluster_id: options.cluster_id,
         member_id: options.member_id,
         boot: options.boot,
-        newest_level: options.machine.newest_level(),
+        newest_level: options.machine.max_feature_level(),
         term: options.term,
         clock: options.clock,
         reader: options.machine.reader(),
@@ -233,7 +233,7 @@ pub(super) async fn start_cancellable<R: AsyncRuntime>(
             connectivity: core.connectivity.clone(),
         },
         LogStorage::new(log.clone(), Some(core.clone())),
-        StateMachine::new(
+        StateMachineAdapter::new(
             core.clone(),
             jobs.clone(),
             flushes.clone(),

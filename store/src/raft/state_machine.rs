@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use futures_util::{Stream, TryStreamExt};
-use holdfast_state::snapshot::{Checkpoint, Received};
-use holdfast_state::wal::Log;
-use holdfast_state::{Entry, Payload, SnapshotName, StateEngine, StoreError};
+use holdfast_state::engine::checkpoint::Checkpoint;
+use holdfast_state::snapshot::Received;
+use holdfast_state::wal::Wal;
+use holdfast_state::{Entry, Payload, SnapshotMeta, StateEngine, StoreError};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf};
 use openraft::{AsyncRuntime, OptionalSend};
@@ -47,12 +48,12 @@ impl SnapshotHandle {
     pub fn checkpoint(&self, term: u64) -> Result<Option<Checkpoint>, StoreError> {
         let Content::Here { engine, .. } = &self.0 else {
             return Err(StoreError::Engine {
-                doing: "send a snapshot",
+                operation: "send a snapshot",
                 source: "it was received, and is not installed yet".into(),
             });
         };
         let checkpoint = engine.checkpoint()?;
-        Ok(Some(checkpoint).filter(|made| made.name().applied.term <= term))
+        Ok(Some(checkpoint).filter(|made| made.meta().applied.term <= term))
     }
 }
 
@@ -62,23 +63,23 @@ pub fn received<R: AsyncRuntime>(
     received: Received,
     term: u64,
 ) -> Option<SnapshotOf<Types<R>, SnapshotHandle>> {
-    if received.name().applied.term > term {
+    if received.meta().applied.term > term {
         return None;
     }
     Some(openraft::Snapshot {
-        meta: meta::<R>(received.name()),
+        meta: meta::<R>(received.meta()),
         snapshot: SnapshotHandle(Content::Received(Box::new(received))),
     })
 }
 
 /// The state machine's side of openraft.
-pub struct StateMachine {
+pub struct StateMachineAdapter {
     core: Arc<Core>,
     jobs: Jobs,
     flushes: Flushes,
     /// Entries are applied only once this log has synced them, so that the state on disk is never
     /// ahead of the log. openraft's storage suite applies entries it never logged: none there.
-    log: Option<Log>,
+    log: Option<Wal>,
 }
 
 /// Makes a snapshot: flushes the state, and names what is durable then.
@@ -87,9 +88,9 @@ pub struct SnapshotBuilder {
     flushes: Flushes,
 }
 
-impl StateMachine {
+impl StateMachineAdapter {
     /// openraft's view of the machine behind `jobs`.
-    pub fn new(core: Arc<Core>, jobs: Jobs, flushes: Flushes, log: Option<Log>) -> Self {
+    pub fn new(core: Arc<Core>, jobs: Jobs, flushes: Flushes, log: Option<Wal>) -> Self {
         Self {
             core,
             jobs,
@@ -118,7 +119,7 @@ impl StateMachine {
     }
 }
 
-impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for StateMachine {
+impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for StateMachineAdapter {
     type SnapshotData = SnapshotHandle;
     type SnapshotBuilder = SnapshotBuilder;
 
@@ -172,7 +173,7 @@ impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for StateMachine {
             Content::Here { engine, .. } => Source::Engine(engine),
             Content::Received(received) => {
                 let expected = meta.last_log_id.as_ref().map(store_id);
-                if expected != Some(received.name().applied) {
+                if expected != Some(received.meta().applied) {
                     return Err(io::Error::other(
                         "the snapshot to be installed is not the one that arrived",
                     ));
@@ -209,7 +210,7 @@ fn ended() -> io::Error {
 /// Without a name: the state before the first entry.
 fn snapshot<R: AsyncRuntime>(
     core: &Core,
-    name: Option<&SnapshotName>,
+    name: Option<&SnapshotMeta>,
 ) -> SnapshotOf<Types<R>, SnapshotHandle> {
     let index = name.map_or(0, |name| name.applied.index);
     openraft::Snapshot {
@@ -221,7 +222,7 @@ fn snapshot<R: AsyncRuntime>(
     }
 }
 
-fn meta<R: AsyncRuntime>(name: &SnapshotName) -> SnapshotMetaOf<Types<R>> {
+fn meta<R: AsyncRuntime>(name: &SnapshotMeta) -> SnapshotMetaOf<Types<R>> {
     openraft::SnapshotMeta {
         last_log_id: Some(raft_id(name.applied)),
         last_membership: raft_stored_membership(&name.membership),

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::fs::RealFs;
-use holdfast_state::wal::{Log, LogOptions};
-use holdfast_state::{Machine, Options, StateEngine};
+use holdfast_state::wal::{Wal, WalOptions};
+use holdfast_state::{Options, StateEngine, StateMachine};
 use openraft::StorageError;
 use openraft::impls::TokioRuntime;
 use openraft::testing::log::{StoreBuilder, Suite};
@@ -15,7 +15,7 @@ use super::apply::{ApplyWorker, Jobs};
 use super::core::Parts;
 use super::flush::{FlushWorker, Flushes};
 use super::start::LogWork;
-use super::{Core, LogStorage, StateMachine, Types};
+use super::{Core, LogStorage, StateMachineAdapter, Types};
 use crate::metrics::Metrics;
 use crate::runtime::{Clock, Exec, SystemClock, Threads};
 use crate::watch::{self, Hub, Identity};
@@ -29,7 +29,7 @@ struct Builder {
 struct Guard {
     jobs: Jobs,
     flushes: Flushes,
-    log: Log,
+    log: Wal,
     exec: Threads,
     _folder: TempDir,
 }
@@ -43,21 +43,22 @@ impl Drop for Guard {
     }
 }
 
-impl StoreBuilder<Types<TokioRuntime>, LogStorage, StateMachine, Guard> for Builder {
+impl StoreBuilder<Types<TokioRuntime>, LogStorage, StateMachineAdapter, Guard> for Builder {
     async fn build(
         &self,
-    ) -> Result<(Guard, LogStorage, StateMachine), StorageError<Types<TokioRuntime>>> {
+    ) -> Result<(Guard, LogStorage, StateMachineAdapter), StorageError<Types<TokioRuntime>>> {
         let folder = TempDir::new().expect("a temporary folder");
         let engine = (self.engine)(&folder);
         let wal = folder.path().join("wal");
         std::fs::create_dir(&wal).expect("a folder in the temporary folder");
-        let options = LogOptions {
+        let options = WalOptions {
             segment_bytes: 1 << 16,
-            ..LogOptions::new(1, 1)
+            ..WalOptions::new(1, 1)
         };
         let (log, worker, _) =
-            Log::open(Arc::new(RealFs::new(wal)), options).expect("an empty folder opens");
-        let machine = Machine::open(engine, Options::default()).expect("an empty engine opens");
+            Wal::open(Arc::new(RealFs::new(wal)), options).expect("an empty folder opens");
+        let machine =
+            StateMachine::open(engine, Options::default()).expect("an empty engine opens");
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
         let (hub, _, _) = Hub::new(
             machine.reader(),
@@ -69,7 +70,7 @@ impl StoreBuilder<Types<TokioRuntime>, LogStorage, StateMachine, Guard> for Buil
             cluster_id: 1,
             member_id: 1,
             boot: 1,
-            newest_level: machine.newest_level(),
+            newest_level: machine.max_feature_level(),
             term: Arc::default(),
             clock,
             reader: machine.reader(),
@@ -88,7 +89,7 @@ impl StoreBuilder<Types<TokioRuntime>, LogStorage, StateMachine, Guard> for Buil
         exec.start("apply", Box::new(apply));
         exec.start("flush", Box::new(flush));
         // The suite applies entries that it never logged, so apply does not wait for the log.
-        let state_machine = StateMachine::new(core, jobs.clone(), flushes.clone(), None);
+        let state_machine = StateMachineAdapter::new(core, jobs.clone(), flushes.clone(), None);
         let log_storage = LogStorage::new(log.clone(), None);
         Ok((
             Guard {

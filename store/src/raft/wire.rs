@@ -69,7 +69,7 @@ pub(super) fn log_id(id: &RaftLogId) -> LogId {
 }
 
 pub(super) fn raft_log_id(id: LogId) -> Result<RaftLogId, Senseless> {
-    if id.term.max(id.index) > holdfast_state::LogId::MOST {
+    if id.term.max(id.index) > holdfast_state::LogId::MAX_VALUE {
         return Err(Senseless("about an entry that no log reaches"));
     }
     Ok(openraft::LogId::new_term_index(id.term, id.index))
@@ -119,7 +119,7 @@ pub(super) fn asked(vote: Option<Vote>, here: Here) -> Result<Ballot, Senseless>
 pub(super) fn ballot(vote: Option<Vote>, here: Here) -> Result<Ballot, Senseless> {
     let mut vote = vote.ok_or(Senseless("without a vote"))?;
     let most = here.term.saturating_add(TERMS_AHEAD);
-    if vote.term > most.min(holdfast_state::LogId::MOST) {
+    if vote.term > most.min(holdfast_state::LogId::MAX_VALUE) {
         return Err(Senseless("of a term that no cluster reaches"));
     }
     if vote.voted_for == here.member && vote.term > here.term {
@@ -410,7 +410,7 @@ mod tests {
     fn an_invalid_message_is_refused_with_a_reason() {
         assert_eq!(said(AppendRequest::default()), "a message without a vote");
         let leader = |term| Some(Vote { term, ..LEADER });
-        for term in [TERMS_AHEAD + 8, holdfast_state::LogId::MOST, u64::MAX] {
+        for term in [TERMS_AHEAD + 8, holdfast_state::LogId::MAX_VALUE, u64::MAX] {
             let request = AppendRequest {
                 vote: leader(term),
                 ..AppendRequest::default()

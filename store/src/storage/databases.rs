@@ -4,9 +4,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
 
-use holdfast_state::engine::place::Place;
-use holdfast_state::snapshot::{Arrived, Kind, Manifest, ReceiveError, Received, Receiver};
-use holdfast_state::{Machine, StateEngine, StoreError};
+use holdfast_state::engine::checkpoint::{Kind, Manifest};
+use holdfast_state::engine::dirs::DbDirs;
+use holdfast_state::snapshot::{ReceiveError, Received, ReceivedState, Receiver};
+use holdfast_state::{StateEngine, StateMachine, StoreError};
 use parking_lot::Mutex;
 
 use super::instrumented::Closed;
@@ -26,7 +27,7 @@ pub struct Databases {
 }
 
 struct OnDisk {
-    place: Arc<Place>,
+    place: Arc<DbDirs>,
     open: Box<Open>,
     /// Bytes of the disk that a received snapshot must leave free.
     reserve: u64,
@@ -41,7 +42,7 @@ struct Current {
 impl Databases {
     /// Opens the current database. Later ones are opened in the same way, and leave `reserve` bytes of the disk free.
     pub fn open(
-        place: Arc<Place>,
+        place: Arc<DbDirs>,
         folder: &Path,
         reserve: u64,
         open: Box<Open>,
@@ -67,7 +68,7 @@ impl Databases {
     pub fn receive(&self, manifest: Manifest) -> Result<Receiver, ReceiveError> {
         match (&self.on_disk, manifest.kind) {
             (Some(on_disk), Kind::Database) => {
-                Receiver::begin(&on_disk.place.fresh(), manifest, on_disk.reserve)
+                Receiver::begin(&on_disk.place.next_path(), manifest, on_disk.reserve)
             }
             // The items of an image can be copied into any engine.
             _ => Receiver::in_memory(manifest, IMAGE_BYTES),
@@ -76,23 +77,27 @@ impl Databases {
 
     /// Switches the machine to a received state, durably. After an error, the machine keeps the old state or is
     /// stopped.
-    pub fn install(&self, machine: &mut Machine, mut received: Received) -> Result<(), StoreError> {
-        let applied = received.name().applied;
-        let folder = match received.arrived() {
-            Arrived::Items(source) => return machine.install(source),
-            Arrived::Database(folder) => folder.to_owned(),
+    pub fn install(
+        &self,
+        machine: &mut StateMachine,
+        mut received: Received,
+    ) -> Result<(), StoreError> {
+        let applied = received.meta().applied;
+        let folder = match received.state() {
+            ReceivedState::Items(source) => return machine.install(source),
+            ReceivedState::Database(folder) => folder.to_owned(),
         };
         let on_disk = self.on_disk.as_ref().ok_or_else(|| StoreError::Engine {
-            doing: "switch to a received database",
+            operation: "switch to a received database",
             source: "this node keeps its state in memory".into(),
         })?;
         let (engine, closed) = (on_disk.open)(&folder)?;
-        machine.move_to(engine, applied, || {
+        machine.switch_engine(engine, applied, || {
             // From here on, the next start may open the received database: it must not be removed any more.
             received.keep();
             let switched = on_disk.place.switch(&folder);
             switched.map_err(|error| StoreError::Engine {
-                doing: "activate a received database",
+                operation: "activate a received database",
                 source: Box::new(error),
             })
         })?;

@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use holdfast_state::wal::Log;
+use holdfast_state::wal::Wal;
 use parking_lot::{Condvar, Mutex};
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
@@ -342,7 +342,7 @@ pub struct Watched {
     /// The member's folder, with the database in it, and the raft log's. None if both are in memory.
     pub folders: Option<(PathBuf, PathBuf)>,
     /// The raft log.
-    pub log: Log,
+    pub log: Wal,
     /// What the reserves are made of.
     pub needs: Needs,
     /// Called at each look.
@@ -444,7 +444,7 @@ fn look(space: &DiskSpace, watched: &Watched, volumes: &[Volume]) {
             }
         }
     });
-    space.take(findings.collect(), watched.log.is_starved());
+    space.take(findings.collect(), watched.log.is_waiting_for_space());
     if space.level() == Level::Enough
         && let Some((member, _)) = &watched.folders
         && let Err(error) = hold_ballast(member)

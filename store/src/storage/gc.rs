@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use holdfast_state::{Reader, StateEngine, StoreError, Sweep};
+use holdfast_state::{GarbageCollector, Reader, StateEngine, StoreError};
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::oneshot;
 
@@ -127,7 +127,7 @@ pub(crate) struct SweepWorker {
     clock: Arc<dyn Clock>,
     on_error: Box<dyn Fn(&StoreError) + Send>,
     shared: Arc<Shared>,
-    sweep: Sweep,
+    sweep: GarbageCollector,
     options: Options,
     compacted: i64,
     waiting: Vec<Waiting>,
@@ -153,7 +153,7 @@ impl SweepWorker {
     ) -> Self {
         Self {
             shared: sweeps.shared.clone(),
-            sweep: Sweep::new(reader.clone()),
+            sweep: GarbageCollector::new(reader.clone()),
             compacted: reader.view().compact_revision,
             engine: Arc::new(reader.swap_engine()),
             metrics,
@@ -229,9 +229,9 @@ impl SweepWorker {
         let metrics = self.metrics.clone();
         let swept = self.sweep.step(self.options.batch_limit)?;
         if swept
-            == (holdfast_state::Swept {
+            == (holdfast_state::GcProgress {
                 is_done: true,
-                ..holdfast_state::Swept::default()
+                ..holdfast_state::GcProgress::default()
             })
         {
             return Ok(true);

@@ -7,9 +7,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use holdfast_state::StoreError;
-use holdfast_state::engine::{Batch, Family, StateEngine, Verified, VerifyFrom, Visitor};
+use holdfast_state::engine::checkpoint::Checkpoint;
+use holdfast_state::engine::{Batch, StateEngine, Verified, VerifyFrom, Visitor};
 use holdfast_state::fs::{self, WalFs};
-use holdfast_state::snapshot::Checkpoint;
+use holdfast_state::schema::Family;
 use tokio::sync::oneshot;
 
 use super::disk_monitor::DiskSpace;
@@ -238,7 +239,7 @@ mod tests {
         );
         engine.recovery = Duration::from_millis(300);
         let full = || StoreError::OutOfSpace {
-            doing: "write",
+            operation: "write",
             source: "full".into(),
         };
         let tries = Cell::new(0);

@@ -117,8 +117,9 @@ impl Quota {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_state::engine::Batch;
     use holdfast_state::engine::memory::MemoryEngine;
-    use holdfast_state::engine::{Batch, Family};
+    use holdfast_state::schema::Family;
 
     use super::*;
 

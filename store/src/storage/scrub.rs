@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use holdfast_state::StateEngine;
 use holdfast_state::engine::VerifyFrom;
-use holdfast_state::wal::{Log, LogPlace};
+use holdfast_state::wal::{Wal, WalPosition};
 use parking_lot::{Condvar, Mutex};
 
 use crate::metrics::Metrics;
@@ -43,14 +43,14 @@ impl Closer {
 /// Where the scrub continues.
 enum Place {
     Engine(VerifyFrom),
-    Log(LogPlace),
+    Wal(WalPosition),
 }
 
 /// The worker.
 pub struct Scrub {
     on_corruption: Box<dyn Fn(String) + Send>,
     engine: Arc<dyn StateEngine>,
-    log: Log,
+    log: Wal,
     metrics: Arc<Metrics>,
     clock: Arc<dyn Clock>,
     /// Bytes a second.
@@ -65,7 +65,7 @@ impl Scrub {
     /// A worker that begins at once, and the [`Closer`] that ends it.
     pub fn new(
         engine: Arc<dyn StateEngine>,
-        log: Log,
+        log: Wal,
         metrics: Arc<Metrics>,
         clock: Arc<dyn Clock>,
         rate: u64,
@@ -94,15 +94,15 @@ impl Scrub {
                 let verified = verified.map_err(|error| error_chain(&error))?;
                 self.place = match verified.next {
                     Some(next) => Place::Engine(next),
-                    None => Place::Log(LogPlace::default()),
+                    None => Place::Wal(WalPosition::default()),
                 };
                 (verified.bytes, false)
             }
-            Place::Log(from) => {
+            Place::Wal(from) => {
                 let verified = self.log.verify(*from, SLICE);
                 let verified = verified.map_err(|error| error_chain(&error))?;
                 self.place = match verified.next {
-                    Some(next) => Place::Log(next),
+                    Some(next) => Place::Wal(next),
                     None => Place::Engine(VerifyFrom::default()),
                 };
                 (verified.bytes, verified.next.is_none())

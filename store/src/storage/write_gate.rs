@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdfast_proto::command::command::Op;
 use holdfast_state::StateEngine;
-use holdfast_state::cluster::alarms::charge;
+use holdfast_state::cluster::alarms::cost as charge;
 
 use super::disk_monitor::{DiskSpace, Level};
 use super::fsync_latency::SyncPace;
@@ -108,8 +108,9 @@ mod tests {
     use holdfast_proto::etcd::etcdserverpb::{
         AlarmRequest, CompactionRequest, DeleteRangeRequest, PutRequest,
     };
+    use holdfast_state::engine::Batch;
     use holdfast_state::engine::memory::MemoryEngine;
-    use holdfast_state::engine::{Batch, Family};
+    use holdfast_state::schema::Family;
 
     use super::*;
 

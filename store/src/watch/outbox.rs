@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::Waker;
 
-use holdfast_state::auth::Denial;
+use holdfast_state::types::auth_error::AuthError;
 use parking_lot::Mutex;
 
 use super::budget::Room;
@@ -65,7 +65,7 @@ pub enum NoticeKind {
     /// The watcher ended because history up to here is gone.
     Compacted(i64),
     /// The watcher ended because its client may no longer read all of its keys.
-    Forbidden(Denial),
+    Forbidden(AuthError),
     /// Everything up to the notice's revision was sent.
     Progress,
 }
@@ -82,7 +82,7 @@ pub enum Refused {
     /// The existing watchers take all the memory that watchers may take.
     TooMany,
     /// The client may not read all of the keys.
-    Denied(Denial),
+    Denied(AuthError),
     /// The range has keys of the resource API, and the client may not see those.
     Hidden,
 }

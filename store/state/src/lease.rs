@@ -1,8 +1,8 @@
-//! Leases: which there are, how long each was granted for, and which keys go with it.
+//! The lease table: the TTL and attached keys of each lease.
 //!
-//! The writer changes leases with each batch; any thread may read them. Other code decides by a clock when a lease
-//! ends, and says so in a command. On disk a lease has the form and the name of an item of etcd's bucket. Its keys are
-//! not stored with it: the index knows the lease of every key.
+//! The writer updates leases with each batch; any thread may read them. The lessor, which has a clock, decides when a
+//! lease expires and proposes a command. On disk a lease has the key and value of an item in etcd's `lease` bucket. Its
+//! keys are not stored with it, because the index has the lease of every key.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -10,58 +10,36 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::RwLock;
 
-use crate::engine::{Family, StateEngine, Step};
+use crate::engine::{StateEngine, Step};
 use crate::schema;
+use crate::schema::Family;
 use crate::types::error::StoreError;
+use crate::types::lease_ttl::{LeaseTtl, Seconds};
 
-type Seconds = i64;
-
-/// The longest time to live that etcd grants.
+/// The maximum TTL that etcd grants.
 pub const MAX_TTL: Seconds = 9_000_000_000;
 
-/// How long a lease lives.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Term {
-    /// The time to live, as granted.
-    pub ttl: Seconds,
-    /// What was left at the last checkpoint; 0 if there was none since the lease was last kept alive.
-    pub remaining: Seconds,
-    /// Tells the grants of one id apart: the index of the entry that granted it, or 0 before [`crate::types::feature_level::LEASE_GENERATIONS`].
-    pub generation: u64,
-}
-
-impl Term {
-    /// The time left, as far as the state alone can tell.
-    pub fn left(&self) -> Seconds {
-        if self.remaining > 0 {
-            self.remaining
-        } else {
-            self.ttl
-        }
-    }
-}
-
-/// What a command did to a lease.
+/// A command's effect on a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaseChange {
     /// A lease was granted.
     Granted {
         /// Its id.
         id: i64,
-        /// How long it lives.
-        term: Term,
+        /// Its TTL.
+        lease_ttl: LeaseTtl,
     },
-    /// A lease has ended.
-    Ended {
+    /// A lease was revoked or has expired.
+    Revoked {
         /// Its id.
         id: i64,
     },
-    /// It was noted how much time a lease has left.
-    Noted {
+    /// The remaining TTL of a lease was checkpointed.
+    Checkpointed {
         /// Its id.
         id: i64,
-        /// How long it lives.
-        term: Term,
+        /// Its TTL.
+        lease_ttl: LeaseTtl,
     },
 }
 
@@ -75,7 +53,7 @@ type Table = HashMap<i64, Lease>;
 
 #[derive(Debug)]
 struct Lease {
-    term: Term,
+    lease_ttl: LeaseTtl,
     keys: BTreeSet<Bytes>,
 }
 
@@ -83,25 +61,25 @@ impl Leases {
     /// Reads the leases of a database, without their keys.
     pub(crate) fn read(engine: &dyn StateEngine) -> Result<Self, StoreError> {
         let mut table = Table::new();
-        let mut fault = None;
-        let (start, end) = schema::lease_bounds();
+        let mut failure = None;
+        let (start, revoke) = schema::lease_bounds();
         engine.scan(
             Family::Meta,
             &start,
-            Some(&end),
+            Some(&revoke),
             &mut |key, value, _| match schema::lease(key, value) {
-                Ok((id, term)) => {
+                Ok((id, lease_ttl)) => {
                     let keys = BTreeSet::new();
-                    table.insert(id, Lease { term, keys });
+                    table.insert(id, Lease { lease_ttl, keys });
                     Step::Next
                 }
                 Err(error) => {
-                    fault = Some(error);
+                    failure = Some(error);
                     Step::Stop
                 }
             },
         )?;
-        match fault {
+        match failure {
             Some(error) => Err(error),
             None => Ok(Self {
                 table: Arc::new(RwLock::new(table)),
@@ -109,22 +87,22 @@ impl Leases {
         }
     }
 
-    /// How many there are.
+    /// The number of leases.
     pub fn len(&self) -> usize {
         self.table.read().len()
     }
 
-    /// Whether there is none.
+    /// Returns whether there are no leases.
     pub fn is_empty(&self) -> bool {
         self.table.read().is_empty()
     }
 
-    /// How long a lease lives; none if there is no such lease.
-    pub fn term(&self, id: i64) -> Option<Term> {
-        self.table.read().get(&id).map(|lease| lease.term)
+    /// Returns the TTL of a lease; `None` if it does not exist.
+    pub fn lease_ttl(&self, id: i64) -> Option<LeaseTtl> {
+        self.table.read().get(&id).map(|lease| lease.lease_ttl)
     }
 
-    /// The keys of a lease, in their order; none if there is no such lease.
+    /// The keys of a lease, in their order; `None` if there is no such lease.
     pub fn keys(&self, id: i64) -> Option<Vec<Bytes>> {
         let table = self.table.read();
         table
@@ -132,47 +110,50 @@ impl Leases {
             .map(|lease| lease.keys.iter().cloned().collect())
     }
 
-    /// Shows the keys of a lease to `look`, which must not read the leases itself; none if there is no such lease.
+    /// Calls `visit`, which must not access the leases, with the keys of a lease. Returns `None` if it does not exist.
     pub(crate) fn with_keys<T>(
         &self,
         id: i64,
-        look: impl FnOnce(&BTreeSet<Bytes>) -> T,
+        visit: impl FnOnce(&BTreeSet<Bytes>) -> T,
     ) -> Option<T> {
-        self.table.read().get(&id).map(|lease| look(&lease.keys))
+        self.table.read().get(&id).map(|lease| visit(&lease.keys))
     }
 
-    /// All of them, in no order.
-    pub fn all(&self) -> Vec<(i64, Term)> {
+    /// Returns all leases, in arbitrary order.
+    pub fn all(&self) -> Vec<(i64, LeaseTtl)> {
         let table = self.table.read();
-        table.iter().map(|(&id, lease)| (id, lease.term)).collect()
+        table
+            .iter()
+            .map(|(&id, lease)| (id, lease.lease_ttl))
+            .collect()
     }
 
-    /// Adds a lease; false if there is one of this id.
-    pub(crate) fn grant(&self, id: i64, term: Term) -> bool {
+    /// Adds a lease; returns false if the id is taken.
+    pub(crate) fn grant(&self, id: i64, lease_ttl: LeaseTtl) -> bool {
         let mut table = self.table.write();
         let is_free = !table.contains_key(&id);
         if is_free {
             let keys = BTreeSet::new();
-            table.insert(id, Lease { term, keys });
+            table.insert(id, Lease { lease_ttl, keys });
         }
         is_free
     }
 
-    /// Removes a lease and returns its keys, in their order; none if there is no such lease.
-    pub(crate) fn end(&self, id: i64) -> Option<BTreeSet<Bytes>> {
+    /// Removes a lease and returns its keys, in their order; `None` if there is no such lease.
+    pub(crate) fn revoke(&self, id: i64) -> Option<BTreeSet<Bytes>> {
         self.table.write().remove(&id).map(|lease| lease.keys)
     }
 
-    /// Notes what is left of a lease; returns how long it lives now, or none if there is no such lease.
-    pub(crate) fn note(&self, id: i64, remaining: Seconds) -> Option<Term> {
+    /// Checkpoints the remaining TTL of a lease. Returns the updated TTL, or `None` if the lease does not exist.
+    pub(crate) fn checkpoint(&self, id: i64, remaining: Seconds) -> Option<LeaseTtl> {
         let mut table = self.table.write();
-        let term = &mut table.get_mut(&id)?.term;
-        term.remaining = remaining.clamp(0, term.ttl);
-        Some(*term)
+        let lease_ttl = &mut table.get_mut(&id)?.lease_ttl;
+        lease_ttl.remaining = remaining.clamp(0, lease_ttl.ttl);
+        Some(*lease_ttl)
     }
 
     /// Moves a key from one lease to another; 0 is no lease. A lease that does not exist holds no keys.
-    pub(crate) fn moved(&self, key: &[u8], from: i64, to: i64) {
+    pub(crate) fn move_key(&self, key: &[u8], from: i64, to: i64) {
         if from == to {
             return;
         }
@@ -191,7 +172,7 @@ impl Leases {
     }
 
     /// Replaces all leases with those of `other`.
-    pub(crate) fn become_other(&self, other: &Self) {
+    pub(crate) fn replace_with(&self, other: &Self) {
         *self.table.write() = std::mem::take(&mut *other.table.write());
     }
 }

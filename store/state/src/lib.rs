@@ -1,27 +1,30 @@
-//! The replicated state machine and everything that touches disk, as a plain synchronous library.
+//! The replicated state machine and all on-disk state, as a synchronous library.
 //!
-//! A store is deterministic: it reads no clock, no random number, no network and no environment, so every member that
-//! applies the same entries holds the same state and gives the same answers. It knows neither the consensus library nor
+//! The state machine is deterministic: it uses no clock, randomness, network or environment, so all members that apply
+//! the same entries hold the same state and return the same responses. It depends on neither the consensus library nor
 //! the transport.
 //!
-//! - [`Machine`] is the single writer. It applies entries in batches: evaluates them over the working index,
-//!   writes one atomic engine batch, publishes a [`View`], and returns answers and change sets.
+//! - [`StateMachine`] is the single writer. It applies entries in batches: evaluates them against the working index,
+//!   writes one atomic engine batch, publishes a [`View`], and returns responses and change sets.
 //! - [`Reader`] reads without locks: from a view's index at its revision, from the engine at older ones.
-//! - [`StateEngine`] keeps bytes: [`engine::memory::MemoryEngine`] or, with the feature `rocksdb`,
-//!   `engine::rocks::RocksEngine`. Neither has a write-ahead log: after a crash the state is the last flush, and
-//!   the raft [`log`] replays the rest.
-//! - Nothing outside [`layout`] builds a key or a stored value.
+//! - [`StateEngine`] stores bytes: [`engine::memory::MemoryEngine`] or, with the feature `rocksdb`,
+//!   `engine::rocks::RocksEngine`. Neither has its own write-ahead log: after a crash the state is that of the last
+//!   flush, and the rest is replayed from the Raft log in [`wal`].
+//! - Only [`schema`] encodes keys and stored values.
+//!
+//! Each module imports only those before it in this list: [`mutant`], [`types`], [`fs`], [`wal`], [`cluster`],
+//! [`schema`], [`engine`], [`lease`], [`auth`], [`mvcc`], [`snapshot`], [`apply`], [`backup`].
 //!
 //! ```
 //! use std::sync::Arc;
 //! use holdfast_proto::etcd::etcdserverpb::RangeRequest;
-//! use holdfast_state::{Machine, Options, engine::memory::MemoryEngine};
+//! use holdfast_state::{StateMachine, Options, engine::memory::MemoryEngine};
 //!
-//! let machine = Machine::open(Arc::new(MemoryEngine::new()), Options::default())?;
+//! let machine = StateMachine::open(Arc::new(MemoryEngine::new()), Options::default())?;
 //! let reader = machine.reader();
 //! let view = reader.view();
 //! let request = RangeRequest { key: "key".into(), ..Default::default() };
-//! let found = reader.range(&view, &request)?.expect("the newest revision is never refused");
+//! let found = reader.range(&view, &request)?.expect("the latest revision is always readable");
 //! assert_eq!((view.revision, found.count), (1, 0));
 //! # Ok::<(), holdfast_state::StoreError>(())
 //! ```
@@ -40,24 +43,24 @@ pub mod snapshot;
 pub mod types;
 pub mod wal;
 
-pub use apply::{BATCH_FORMAT, Machine, Options, Outcome, member_changes};
-pub use auth::{Auth, LoginChange};
+pub use apply::{ApplyResult, BATCH_FORMAT, Options, StateMachine, member_changes};
+pub use auth::{Auth, TokenChange};
 pub use cluster::alarms::Alarms;
 pub use cluster::members::Members;
-pub use cluster::term_history::Terms;
+pub use cluster::term_history::TermHistory;
 pub use engine::StateEngine;
 pub use lease::{LeaseChange, Leases};
-pub use mvcc::chosen::Chosen;
-pub use mvcc::gc::{Sweep, Swept};
+pub use mvcc::gc::{GarbageCollector, GcProgress};
 pub use mvcc::hash::KvHash;
 pub use mvcc::history::{Change, ChangeSet, History, Previous, Version};
 pub use mvcc::pins::Pin;
-pub use mvcc::range::{RangeAnswer, RangeTotals};
+pub use mvcc::range::{RangeResult, RangeTotals};
 pub use mvcc::reader::{Reader, View};
-pub use mvcc::retained::{Edits, Holding};
-pub use snapshot::{SnapshotName, StoredMembership};
+pub use mvcc::retained::{EditCounts, RetainedStats};
+pub use mvcc::selected_keys::SelectedKeys;
 pub use types::entry::{Entry, LogId, Membership, Payload, Vote};
 pub use types::error::StoreError;
 pub use types::feature_level::FEATURE_LEVEL;
 pub use types::record::Record;
-pub use types::response::{Answer, Answered, Operations, Refusal};
+pub use types::response::{CommandResponse, CommandResult, OperationCounts, RequestError};
+pub use types::snapshot_meta::{SnapshotMeta, StoredMembership};

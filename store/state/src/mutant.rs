@@ -2,7 +2,7 @@
 //!
 //! They exist only with the cargo feature `mutants`, which no shipped build has.
 
-/// Whether a mutant is on: never, in this build.
+/// Returns whether a mutant is enabled; always false in this build.
 #[cfg(not(feature = "mutants"))]
 #[inline(always)]
 pub const fn is_on(_name: &str) -> bool {

@@ -1,5 +1,5 @@
-//! Watchers that stop reading for a while, beside others that go on: what that costs the server and the others, and
-//! whether those that read again get every event exactly once.
+//! Measures how slow watchers affect the server and the other watchers, and verifies that they receive every event
+//! exactly once after they resume reading.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,44 +9,44 @@ use anyhow::{Context, Result, ensure};
 use tokio::sync::watch;
 
 use crate::latency::Histogram;
-use crate::load::drive::{self, Link, Place, Schedule, Signals};
-use crate::load::watch::once::Order;
+use crate::load::drive::{self, ConnectionSpec, RunControl, Schedule, WorkerId};
 use crate::load::watch::readers::Readers;
+use crate::load::watch::verify::OrderCheck;
 use crate::load::watch::writers::{Clock, Writers};
-use crate::load::watch::{delay, reader_links, writer_links};
+use crate::load::watch::{delay, reader_connections, writer_connections};
 use crate::load::{Lag, Outcome, Plan, Sample, outcome};
 use crate::process::Usage;
-use crate::wire::{Answer, Channel, Event};
+use crate::wire::{Channel, Event, ResponseSummary};
 
-/// The other watchers, which always read.
+/// The watchers that never pause.
 const OTHER_WATCHERS: usize = 100;
 const OTHER_STREAMS: usize = 10;
 const OTHER_CONNECTIONS: usize = 2;
-/// More puts, to keys that nobody watches: so the lagging watchers miss more than a server keeps at hand.
+/// Additional puts to unwatched keys, so that the lagging watchers fall behind the server's in-memory event buffer.
 const FILLER_RATE: f64 = 400.0;
 const FILLER_BYTES: usize = 4096;
-/// The default window of a stream: as much as a server can send to a client that does not read.
-const WINDOW: u32 = 64 * 1024 - 1;
+/// HTTP/2's default window, which bounds what the server can send to a stream that is not read.
+const DEFAULT_STREAM_WINDOW: u32 = 64 * 1024 - 1;
 
-/// What all workers of a run share.
+/// State shared by all workers of a run.
 struct Shared {
     lagging: Readers,
     others: Readers,
     writers: Writers,
     filler: Writers,
     clock: Clock,
-    /// When the lagging watchers stopped reading, and when they began again.
+    /// When the lagging watchers paused and resumed reading.
     stopped: AtomicU64,
     resumed: AtomicU64,
-    /// Latency of deliveries to the other watchers: of puts before the pause, and of puts during the pause.
+    /// Event latency of the other watchers, for puts before and during the pause.
     before: Histogram,
-    meanwhile: Histogram,
+    during: Histogram,
 }
 
-/// First all watchers read for the plan's time. For the same time again, the plan's watchers do not read. Then they
-/// read again, while puts go on for a fifth of the time.
+/// Runs three phases. All watchers read for the plan's duration. The plan's watchers then pause for the same duration.
+/// Finally they resume, while puts continue for another fifth of it.
 pub(crate) fn run(plan: &Plan) -> Result<Outcome> {
-    ensure!(plan.rate.is_some(), "lag is measured at a rate");
+    ensure!(plan.rate.is_some(), "watch-lag requires a rate");
     let others = Plan {
         watchers: OTHER_WATCHERS,
         streams: OTHER_STREAMS,
@@ -69,113 +69,114 @@ pub(crate) fn run(plan: &Plan) -> Result<Outcome> {
         stopped: AtomicU64::new(u64::MAX),
         resumed: AtomicU64::new(u64::MAX),
         before: Histogram::new(),
-        meanwhile: Histogram::new(),
+        during: Histogram::new(),
     });
     let may_read = watch::Sender::new(true);
     let (lagging, readers) = (plan.streams, plan.streams + OTHER_STREAMS);
     let writers = readers + plan.in_flight;
-    let start_worker = |place: Place, channel: Channel, signals: Signals| {
+    let start_worker = |id: WorkerId, channel: Channel, control: RunControl| {
         let (shared, may_read) = (shared.clone(), may_read.subscribe());
         async move {
-            let number = place.worker;
+            let number = id.worker;
             if number < lagging {
                 tokio::select! {
-                    ended = read_with_pause(&shared.lagging, number, channel, may_read) => ended,
-                    () = signals.finished() => Ok(()),
+                    result = read_with_pause(&shared.lagging, number, channel, may_read) => result,
+                    () = control.finished() => Ok(()),
                 }
             } else if number < readers {
-                let look = |event: &Event<'_>| shared.note_other(event);
+                let inspect = |event: &Event<'_>| shared.record_other(event);
                 let others = &shared.others;
                 others
-                    .run(number - lagging, channel, signals, Some(look))
+                    .run(number - lagging, channel, control, Some(inspect))
                     .await
             } else if number < writers {
-                shared.writers.run(number, channel, signals).await
+                shared.writers.run(number, channel, control).await
             } else {
-                shared.filler.run(number, channel, signals).await
+                shared.filler.run(number, channel, control).await
             }
         }
     };
-    let conduct = |signals: &Signals| conduct(plan, &shared, &may_read, signals);
-    let mut links = reader_links(plan);
-    for link in &mut links {
-        link.stream_window = WINDOW;
+    let coordinate = |control: &RunControl| coordinate(plan, &shared, &may_read, control);
+    let mut connection_specs = reader_connections(plan);
+    for spec in &mut connection_specs {
+        spec.stream_window = DEFAULT_STREAM_WINDOW;
     }
-    let links: Vec<Link> = [
-        links,
-        reader_links(&others),
-        writer_links(plan),
-        writer_links(&filler),
+    let connection_specs: Vec<ConnectionSpec> = [
+        connection_specs,
+        reader_connections(&others),
+        writer_connections(plan),
+        writer_connections(&filler),
     ]
     .concat();
-    let (span, lag, samples) = drive::drive(&links, plan.threads, start_worker, conduct)?;
+    let (span, lag, samples) =
+        drive::drive(&connection_specs, plan.threads, start_worker, coordinate)?;
     shared.lagging.check(&shared.writers)?;
     shared.others.check(&shared.writers)?;
     let deliveries = shared.lagging.delivered() + shared.others.delivered();
-    let latency = shared.meanwhile.latency();
+    let latency = shared.during.latency();
     let mut outcome = outcome(plan, span, deliveries, latency, samples);
     outcome.lag = Some(lag);
     Ok(outcome)
 }
 
 impl Shared {
-    fn note_other(&self, event: &Event<'_>) -> Result<()> {
+    fn record_other(&self, event: &Event<'_>) -> Result<()> {
         let delay = delay(self.clock, event)?;
         let stamp = event.stamp().unwrap_or_default();
         if stamp < self.stopped.load(Ordering::Relaxed) {
             self.before.record(delay);
         } else if stamp < self.resumed.load(Ordering::Relaxed) {
-            self.meanwhile.record(delay);
+            self.during.record(delay);
         }
         Ok(())
     }
 }
 
-fn conduct(
+fn coordinate(
     plan: &Plan,
     shared: &Shared,
     may_read: &watch::Sender<bool>,
-    signals: &Signals,
+    control: &RunControl,
 ) -> Result<(Duration, Lag, (Sample, Sample))> {
     let rss_kib = || {
-        let usage = Usage::of_all(&plan.pids)?;
+        let usage = Usage::for_pids(&plan.pids)?;
         anyhow::Ok(usage.map_or(0, |usage| usage.rss_kib))
     };
-    shared.lagging.wait_until_open(signals)?;
-    shared.others.wait_until_open(signals)?;
+    shared.lagging.wait_until_open(control)?;
+    shared.others.wait_until_open(control)?;
     let start = Instant::now();
     let [stopped, resumed] = [1, 2].map(|times| start + times * plan.duration);
     let stop = resumed + plan.duration / 5;
     let sample = Sample::take(plan)?;
-    signals.begin(Schedule { start, stop });
-    signals.sleep_until(stopped)?;
+    control.begin(Schedule { start, stop });
+    control.sleep_until(stopped)?;
     let rss_before = rss_kib()?;
     shared.stopped.store(shared.clock.now(), Ordering::Relaxed);
     may_read.send_replace(false);
-    signals.sleep_until(resumed)?;
+    control.sleep_until(resumed)?;
     let rss_after = rss_kib()?;
     shared.resumed.store(shared.clock.now(), Ordering::Relaxed);
     let missed = shared.writers.puts() * plan.watchers as u64;
     may_read.send_replace(true);
     let begin = Instant::now();
-    signals.wait("events of lagging watchers", || {
+    control.wait("events of lagging watchers", || {
         let delivered = shared.lagging.delivered();
         (delivered, delivered >= missed)
     })?;
     let caught_up = begin.elapsed();
-    signals.sleep_until(stop)?;
-    shared.lagging.drain(&shared.writers, signals)?;
-    shared.others.drain(&shared.writers, signals)?;
+    control.sleep_until(stop)?;
+    shared.lagging.drain(&shared.writers, control)?;
+    shared.others.drain(&shared.writers, control)?;
     let lag = Lag {
         rss_growth_kib: rss_after.cast_signed() - rss_before.cast_signed(),
         caught_up_seconds: caught_up.as_secs_f64(),
         others_before: shared.before.latency(),
-        others_meanwhile: shared.meanwhile.latency(),
+        others_during: shared.during.latency(),
     };
     Ok((start.elapsed(), lag, (sample, Sample::take(plan)?)))
 }
 
-/// One stream of watchers that wait while they may not read; what the server sends meanwhile fills the stream's window.
+/// Reads one watch stream, pausing while `may_read` is false. During the pause, the server fills the stream's window.
 async fn read_with_pause(
     readers: &Readers,
     number: usize,
@@ -183,16 +184,17 @@ async fn read_with_pause(
     mut may_read: watch::Receiver<bool>,
 ) -> Result<()> {
     let mut stream = readers.open(number, channel).await?;
-    let mut order = Order::default();
+    let mut order = OrderCheck::default();
     loop {
         let waited = may_read.wait_for(|may_read| *may_read).await;
         waited.context("the run has ended")?;
-        let mut on_event =
-            |answer: &Answer, event: &Event<'_>| order.note(answer.numbers[2], event.revision()?);
-        let note = |answer: &Answer| readers.note(number, answer);
+        let mut on_event = |response: &ResponseSummary, event: &Event<'_>| {
+            order.record(response.numbers[2], event.revision()?)
+        };
+        let record = |response: &ResponseSummary| readers.record(number, response);
         ensure!(
-            stream.receive(Some(&mut on_event), note).await?,
-            "the server ended a watch stream"
+            stream.receive(Some(&mut on_event), record).await?,
+            "the server closed a watch stream"
         );
     }
 }

@@ -1,54 +1,52 @@
-//! Many watchers, a few writers that do not wait for them, and a check that every event arrives.
+//! Watch workloads: many watchers, a few independent writers, and a check that every event is delivered.
 
 pub(super) mod idle;
 pub(super) mod lag;
-mod once;
+mod pattern;
 pub(super) mod progress;
 mod readers;
-mod watched;
+mod verify;
 mod writers;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-
-use crate::latency::Histogram;
-use crate::load::drive::{self, Link, Place, Schedule, Signals};
-use crate::load::unary::Workers;
-use crate::load::{Fanout, Outcome, Plan, Sample, Work, outcome, share};
-use crate::wire::{Channel, Event};
-
+pub(crate) use pattern::WatchPattern;
 use readers::Readers;
 use writers::{Clock, Writers};
 
-pub(crate) use watched::Watched;
+use crate::latency::Histogram;
+use crate::load::drive::{self, ConnectionSpec, RunControl, Schedule, WorkerId};
+use crate::load::unary::Workers;
+use crate::load::{Fanout, Outcome, Plan, Sample, Workload, outcome, partition};
+use crate::wire::{Channel, Event};
 
-/// What all workers of a run share.
+/// State shared by all workers of a run.
 struct Shared {
     readers: Readers,
     writers: Writers,
     clock: Clock,
-    /// Time from before a put is sent until its event arrives, for each watcher. Only at a fixed rate: otherwise it
-    /// would show how long the writers' queues are.
+    /// Latency from a put's scheduled time to its event, for each watcher. Only recorded at a fixed rate, because it
+    /// would otherwise measure the writers' queue length.
     deliveries: Option<Histogram>,
 }
 
-/// Runs writers for the plan's time, then waits until every event has reached every watcher: the measured span
-/// ends there, so that a server does not win by falling behind. `revisions` has that of every object of the resource
-/// API.
+/// Runs the writers for the plan's duration, then waits until every watcher has received every event. The measurement
+/// includes that wait, so a server gains nothing by falling behind. For the Kubernetes API, `revisions` holds the
+/// revision of each object.
 pub(crate) fn run(plan: &Plan, revisions: &[i64]) -> Result<Outcome> {
     let readers = if plan.is_api {
         ensure!(
             plan.streams == plan.watchers && plan.rate.is_none(),
-            "with the resource API, each watcher has its own stream, and there is no rate"
+            "with the Kubernetes API, each watcher has its own stream, and there is no rate"
         );
         let last = revisions.iter().max().context("a watch needs objects")?;
-        Readers::of_objects(plan, *last)?
+        Readers::for_kubernetes_api(plan, *last)?
     } else {
         ensure!(
-            plan.watched != Watched::OwnKey || plan.keys == plan.watchers as u64,
-            "every key has a watcher: there are {} keys and {} watchers",
+            plan.watch_pattern != WatchPattern::OwnKey || plan.keys == plan.watchers as u64,
+            "each key needs exactly one watcher, but there are {} keys and {} watchers",
             plan.keys,
             plan.watchers
         );
@@ -62,7 +60,7 @@ pub(crate) fn run(plan: &Plan, revisions: &[i64]) -> Result<Outcome> {
         deliveries: plan.rate.map(|_| Histogram::new()),
     });
     let updates = Plan {
-        work: Work::Update,
+        workload: Workload::Update,
         ..plan.clone()
     };
     let updaters = if plan.is_api {
@@ -71,39 +69,44 @@ pub(crate) fn run(plan: &Plan, revisions: &[i64]) -> Result<Outcome> {
         None
     };
     let streams = plan.streams;
-    let start_worker = |place: Place, channel: Channel, signals: Signals| {
+    let start_worker = |id: WorkerId, channel: Channel, control: RunControl| {
         let shared = shared.clone();
-        let writer = place.worker.checked_sub(streams);
+        let writer = id.worker.checked_sub(streams);
         let updater = writer.zip(updaters.as_ref());
         let updater = updater.map(|(number, updaters)| updaters.get(number, channel.clone()));
         async move {
             if let Some(updater) = updater {
-                return shared.writers.update(updater, signals).await;
+                return shared.writers.update(updater, control).await;
             }
             if writer.is_some() {
-                return shared.writers.run(place.worker, channel, signals).await;
+                return shared.writers.run(id.worker, channel, control).await;
             }
-            let look = shared.deliveries.as_ref().map(|deliveries| {
+            let inspect = shared.deliveries.as_ref().map(|deliveries| {
                 |event: &Event<'_>| {
                     deliveries.record(delay(shared.clock, event)?);
                     Ok(())
                 }
             });
             let readers = &shared.readers;
-            readers.run(place.worker, channel, signals, look).await
+            readers.run(id.worker, channel, control, inspect).await
         }
     };
-    let conduct = |signals: &Signals| {
-        shared.readers.wait_until_open(signals)?;
+    let coordinate = |control: &RunControl| {
+        shared.readers.wait_until_open(control)?;
         let start = Instant::now();
         let stop = start + plan.duration;
         let before = Sample::take(plan)?;
-        signals.begin(Schedule { start, stop });
-        signals.sleep_until(stop)?;
-        shared.readers.drain(&shared.writers, signals)?;
+        control.begin(Schedule { start, stop });
+        control.sleep_until(stop)?;
+        shared.readers.drain(&shared.writers, control)?;
         Ok((start.elapsed(), (before, Sample::take(plan)?)))
     };
-    let (span, samples) = drive::drive(&links(plan), plan.threads, start_worker, conduct)?;
+    let (span, samples) = drive::drive(
+        &connection_specs(plan),
+        plan.threads,
+        start_worker,
+        coordinate,
+    )?;
     report(plan, &shared, span, samples)
 }
 
@@ -119,8 +122,8 @@ fn report(
     readers.check(writers)?;
     let (puts, deliveries) = (writers.puts(), readers.delivered());
     ensure!(deliveries > 0, "no event within {:?}", plan.duration);
-    let operations = match plan.work {
-        Work::WatchKeys => puts,
+    let operations = match plan.workload {
+        Workload::WatchKeys => puts,
         _ => deliveries,
     };
     let latencies = shared.deliveries.as_ref().unwrap_or(writers.latencies());
@@ -136,39 +139,40 @@ fn report(
     Ok(outcome)
 }
 
-/// The streams' connections, to each member in turn, and the writers' own.
-fn links(plan: &Plan) -> Vec<Link> {
-    let mut links = reader_links(plan);
-    links.extend(writer_links(plan));
-    links
+/// Returns the readers' connections, assigned to the members round-robin, followed by the writers' connections.
+fn connection_specs(plan: &Plan) -> Vec<ConnectionSpec> {
+    let mut connection_specs = reader_connections(plan);
+    connection_specs.extend(writer_connections(plan));
+    connection_specs
 }
 
-fn reader_links(plan: &Plan) -> Vec<Link> {
+fn reader_connections(plan: &Plan) -> Vec<ConnectionSpec> {
     let connections = plan.connections.min(plan.streams);
-    let streams = (0..connections).map(|part| share::of(plan.streams, connections, part).len());
-    Link::in_turn(&plan.endpoints, streams)
+    let streams =
+        (0..connections).map(|part| partition::range(plan.streams, connections, part).len());
+    ConnectionSpec::round_robin(&plan.endpoints, streams)
 }
 
-fn writer_links(plan: &Plan) -> Vec<Link> {
+fn writer_connections(plan: &Plan) -> Vec<ConnectionSpec> {
     let first = &plan.endpoints[..1];
-    let (connections, endpoints) = match plan.watched {
-        // The puts are the work here, and have as many connections as those of `put`.
-        Watched::OwnKey => (16.min(plan.in_flight), first),
-        // As the API servers of Kubernetes do, which write to the member that they read from.
-        Watched::Kinds => (plan.connections, &plan.endpoints[..]),
-        // With many watchers of a key, a few writers make enough work for the server, and share a connection to the
-        // member that leads.
-        Watched::All | Watched::Nodes => (1, first),
+    let (connections, endpoints) = match plan.watch_pattern {
+        // This workload measures puts, so it uses as many connections as `put`.
+        WatchPattern::OwnKey => (16.min(plan.in_flight), first),
+        // Like kube-apiservers, which write to the member that they read from.
+        WatchPattern::Resources => (plan.connections, &plan.endpoints[..]),
+        // With many watchers per key, a few writers saturate the server. They share one connection to the leader.
+        WatchPattern::All | WatchPattern::Nodes => (1, first),
     };
-    let writers = (0..connections).map(|part| share::of(plan.in_flight, connections, part).len());
-    Link::in_turn(endpoints, writers)
+    let writers =
+        (0..connections).map(|part| partition::range(plan.in_flight, connections, part).len());
+    ConnectionSpec::round_robin(endpoints, writers)
 }
 
-/// How long an event has taken.
+/// Returns the delivery latency of an event in nanoseconds.
 fn delay(clock: Clock, event: &Event<'_>) -> Result<u64> {
     let stamp = event.stamp();
-    let stamp = stamp.context("somebody else deleted or changed keys of this run")?;
-    // Another run's puts may be stamped by another clock.
+    let stamp = stamp.context("another client deleted or changed keys of this run")?;
+    // Puts from another run may carry timestamps from a different clock.
     let delay = clock.now().checked_sub(stamp);
     delay.context("an event of a put from another client")
 }
@@ -177,21 +181,21 @@ fn delay(clock: Clock, event: &Event<'_>) -> Result<u64> {
 mod tests {
     use std::net::SocketAddr;
 
-    use super::links;
-    use crate::load::{Plan, Work};
+    use super::connection_specs;
+    use crate::load::{Plan, Workload};
     use crate::wire::Endpoint;
 
     #[test]
-    fn streams_are_spread_over_the_members_and_writers_talk_to_the_first() {
+    fn streams_are_spread_over_the_members_and_writers_use_the_first() {
         let members = [1, 2, 3].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
-        let mut plan = Plan::new(Work::Watch, members.map(Endpoint::from).to_vec());
+        let mut plan = Plan::new(Workload::Watch, members.map(Endpoint::from).to_vec());
         (plan.connections, plan.streams, plan.in_flight) = (4, 10, 64);
-        let links = links(&plan);
-        let links = links
+        let connection_specs = connection_specs(&plan);
+        let connection_specs = connection_specs
             .iter()
-            .map(|link| (link.endpoint.address.port(), link.workers));
+            .map(|spec| (spec.endpoint.address.port(), spec.workers));
         assert_eq!(
-            links.collect::<Vec<_>>(),
+            connection_specs.collect::<Vec<_>>(),
             [(1, 2), (2, 3), (3, 2), (1, 3), (1, 64)]
         );
     }
@@ -199,9 +203,12 @@ mod tests {
     #[test]
     fn there_are_no_more_connections_than_streams() {
         let server = SocketAddr::from(([127, 0, 0, 1], 1));
-        let mut plan = Plan::new(Work::WatchKeys, vec![server.into()]);
+        let mut plan = Plan::new(Workload::WatchKeys, vec![server.into()]);
         (plan.connections, plan.streams, plan.in_flight) = (10, 2, 40);
-        let workers: Vec<_> = links(&plan).iter().map(|link| link.workers).collect();
+        let workers: Vec<_> = connection_specs(&plan)
+            .iter()
+            .map(|spec| spec.workers)
+            .collect();
         assert_eq!(workers[..2], [1, 1]);
         assert_eq!((workers.len(), workers.iter().sum()), (18, 42));
     }

@@ -1,4 +1,4 @@
-//! Watch streams: they open their watchers, count what comes, and check that it comes once and in order.
+//! Watch streams that create their watchers, count events, and verify exactly-once, in-order delivery.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,31 +6,34 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 
-use crate::load::drive::Signals;
-use crate::load::watch::once::{self, Order};
+use crate::load::drive::RunControl;
+use crate::load::watch::verify::{self, OrderCheck};
 use crate::load::watch::writers::Writers;
-use crate::load::{Plan, share};
-use crate::wire::{self, Answer, Channel, Event, Lines, Method, Objects, Stream, key_at, range_of};
+use crate::load::{Plan, partition};
+use crate::wire::{
+    self, Channel, ConfigMapRequests, Event, EventCounter, Method, ResponseSummary, Stream, key_at,
+    range_of,
+};
 
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 
-/// All streams with the same kind of watchers.
+/// A group of watch streams that share one watch pattern.
 pub(super) struct Readers {
     method: Method,
     prefix: String,
     keys: u64,
-    /// Only of the resource API: what opens a watch. Then each watcher is a stream of its own.
+    /// The watch request, if the Kubernetes API is used. Each watcher then has its own stream.
     objects: Option<http::Request<()>>,
-    /// The numbers of the keys that each watcher watches.
-    watched: Vec<Range<u64>>,
+    /// The range of key numbers for each watcher.
+    key_ranges: Vec<Range<u64>>,
     open: AtomicU64,
     responses: AtomicU64,
-    /// Events by stream.
+    /// The event count of each stream.
     events: Vec<AtomicU64>,
 }
 
 impl Readers {
-    /// Watchers of the plan's keys, as many of them and on as many streams as the plan says.
+    /// Creates readers with the plan's keys, watchers and streams.
     pub(super) fn new(plan: &Plan) -> Result<Readers> {
         let (streams, watchers) = (plan.streams, plan.watchers);
         ensure!(
@@ -42,8 +45,8 @@ impl Readers {
             prefix: plan.prefix.clone(),
             keys: plan.keys,
             objects: None,
-            watched: (0..watchers)
-                .map(|watcher| plan.watched.keys(plan, watcher))
+            key_ranges: (0..watchers)
+                .map(|watcher| plan.watch_pattern.keys(plan, watcher))
                 .collect(),
             open: AtomicU64::new(0),
             responses: AtomicU64::new(0),
@@ -51,23 +54,23 @@ impl Readers {
         })
     }
 
-    /// Watchers of all objects of the resource API, from behind a revision.
-    pub(super) fn of_objects(plan: &Plan, after: i64) -> Result<Readers> {
-        let objects = Objects::new(plan.endpoints[0], plan.value_size)?;
+    /// Creates readers that watch all ConfigMaps, starting after revision `after`.
+    pub(super) fn for_kubernetes_api(plan: &Plan, after: i64) -> Result<Readers> {
+        let objects = ConfigMapRequests::new(plan.endpoints[0], plan.value_size)?;
         Ok(Readers {
             objects: Some(objects.watch(after)?),
             ..Readers::new(plan)?
         })
     }
 
-    /// The watchers of a stream.
-    fn of_stream(&self, stream: usize) -> &[Range<u64>] {
-        &self.watched[share::of(self.watched.len(), self.events.len(), stream)]
+    /// Returns the key ranges of a stream's watchers.
+    fn stream_watchers(&self, stream: usize) -> &[Range<u64>] {
+        &self.key_ranges[partition::range(self.key_ranges.len(), self.events.len(), stream)]
     }
 
-    /// Opens a stream and asks for its watchers.
+    /// Opens a stream and sends the create requests for its watchers.
     pub(super) async fn open(&self, stream: usize, mut channel: Channel) -> Result<Stream> {
-        let mut creates = self.of_stream(stream).iter().map(|keys| {
+        let mut creates = self.stream_watchers(stream).iter().map(|keys| {
             let (key, range_end) = match keys.end - keys.start {
                 1 => (key_at(&self.prefix, keys.start), Bytes::new()),
                 all if all == self.keys => range_of(&self.prefix),
@@ -86,121 +89,125 @@ impl Readers {
         Ok(stream)
     }
 
-    /// One stream: opens it and reads to the end of the run. `look`, if there is one, sees every event.
+    /// Opens one stream and reads it until the run ends. Passes each event to `inspect`, if given.
     pub(super) async fn run(
         &self,
         number: usize,
         channel: Channel,
-        signals: Signals,
-        mut look: Option<impl FnMut(&Event<'_>) -> Result<()> + Send>,
+        control: RunControl,
+        mut inspect: Option<impl FnMut(&Event<'_>) -> Result<()> + Send>,
     ) -> Result<()> {
         let read = async {
             if let Some(watch) = &self.objects {
                 return self.read_lines(number, channel, watch.clone()).await;
             }
             let mut stream = self.open(number, channel).await?;
-            let mut order = Order::default();
+            let mut order = OrderCheck::default();
             loop {
-                let mut on_event = |answer: &Answer, event: &Event<'_>| {
-                    order.note(answer.numbers[2], event.revision()?)?;
-                    look.as_mut().map_or(Ok(()), |look| look(event))
+                let mut on_event = |response: &ResponseSummary, event: &Event<'_>| {
+                    order.record(response.numbers[2], event.revision()?)?;
+                    inspect.as_mut().map_or(Ok(()), |inspect| inspect(event))
                 };
-                let note = |answer: &Answer| self.note(number, answer);
+                let record = |response: &ResponseSummary| self.record(number, response);
                 ensure!(
-                    stream.receive(Some(&mut on_event), note).await?,
-                    "the server ended a watch stream"
+                    stream.receive(Some(&mut on_event), record).await?,
+                    "the server closed a watch stream"
                 );
             }
         };
         tokio::select! {
-            ended = read => ended,
-            () = signals.finished() => Ok(()),
+            result = read => result,
+            () = control.finished() => Ok(()),
         }
     }
 
-    /// One watcher of the resource API, whose events come one a line.
+    /// Reads one Kubernetes API watch, which delivers one event per line.
     async fn read_lines(
         &self,
         number: usize,
         mut channel: Channel,
         watch: http::Request<()>,
     ) -> Result<()> {
-        let mut answer = channel.ask(watch, Bytes::new()).await?;
+        let mut response = channel.send_http(watch, Bytes::new()).await?;
         self.open.fetch_add(1, Ordering::Relaxed);
-        let mut lines = Lines::default();
-        while let Some(piece) = answer.next().await? {
+        let mut lines = EventCounter::default();
+        while let Some(chunk) = response.next().await? {
             self.responses.fetch_add(1, Ordering::Relaxed);
-            self.events[number].fetch_add(lines.feed(&piece)?, Ordering::Relaxed);
+            self.events[number].fetch_add(lines.feed(&chunk)?, Ordering::Relaxed);
         }
-        bail!("the server ended a watch")
+        bail!("the server closed a watch")
     }
 
-    /// Counts a message.
-    pub(super) fn note(&self, stream: usize, answer: &Answer) -> Result<()> {
-        ensure!(answer.numbers[4] == 0, "the server cancelled a watcher");
-        self.open.fetch_add(answer.numbers[3], Ordering::Relaxed);
-        if answer.counts[11] > 0 {
+    /// Updates the counters for a watch response.
+    pub(super) fn record(&self, stream: usize, response: &ResponseSummary) -> Result<()> {
+        ensure!(response.numbers[4] == 0, "the server cancelled a watcher");
+        self.open.fetch_add(response.numbers[3], Ordering::Relaxed);
+        if response.counts[11] > 0 {
             self.responses.fetch_add(1, Ordering::Relaxed);
-            self.events[stream].fetch_add(u64::from(answer.counts[11]), Ordering::Relaxed);
+            self.events[stream].fetch_add(u64::from(response.counts[11]), Ordering::Relaxed);
         }
         Ok(())
     }
 
-    /// Conductor: waits until every watcher is open.
-    pub(super) fn wait_until_open(&self, signals: &Signals) -> Result<()> {
-        signals.wait("watchers opened", || {
+    /// Waits until all watchers are created. Called by the coordinator.
+    pub(super) fn wait_until_open(&self, control: &RunControl) -> Result<()> {
+        control.wait("watchers opened", || {
             let open = self.open.load(Ordering::Relaxed);
-            (open, open >= self.watched.len() as u64)
+            (open, open >= self.key_ranges.len() as u64)
         })
     }
 
-    /// Conductor: waits for the writers' last answers and then for the last event, as long as events come. What is
-    /// missing then, [`Readers::check`] finds.
-    pub(super) fn drain(&self, writers: &Writers, signals: &Signals) -> Result<()> {
-        let all_came = signals.settle(|| {
-            // In this order: the counts are final only when the writers have ended.
-            let have_ended = writers.have_ended();
+    /// Waits for the writers to finish and then for the remaining events, as long as events keep arriving. Missing
+    /// events are reported by [`Readers::check`]. Called by the coordinator.
+    pub(super) fn drain(&self, writers: &Writers, control: &RunControl) -> Result<()> {
+        let is_complete = control.wait_while_progressing(|| {
+            // Read in this order: the counts are only final once the writers have finished.
+            let are_finished = writers.are_finished();
             let delivered = self.delivered();
             let has_all = || delivered >= self.expected(writers).iter().sum::<u64>();
-            (delivered, have_ended && has_all())
+            (delivered, are_finished && has_all())
         })?;
         ensure!(
-            all_came || writers.have_ended(),
-            "puts have had no answer for long"
+            is_complete || writers.are_finished(),
+            "timed out waiting for put responses"
         );
         Ok(())
     }
 
-    /// Fails if a stream has not exactly the events that it should have.
+    /// Fails unless each stream received exactly the expected number of events.
     pub(super) fn check(&self, writers: &Writers) -> Result<()> {
         let events = self.events.iter();
         let found: Vec<_> = events
             .map(|events| events.load(Ordering::Relaxed))
             .collect();
-        once::check(&found, &self.expected(writers))
+        verify::check(&found, &self.expected(writers))
     }
 
-    /// How many events each stream must get: as many as there were puts for its watchers.
+    /// Returns the expected event count of each stream, which is the number of puts to its watchers' keys.
     fn expected(&self, writers: &Writers) -> Vec<u64> {
-        let below = writers.puts_below();
-        let below = |key: u64| usize::try_from(key).ok().and_then(|key| below.get(key));
-        let puts = |keys: &Range<u64>| match (below(keys.start), below(keys.end)) {
+        let cumulative = writers.cumulative_puts();
+        let cumulative = |key: u64| {
+            usize::try_from(key)
+                .ok()
+                .and_then(|key| cumulative.get(key))
+        };
+        let puts = |keys: &Range<u64>| match (cumulative(keys.start), cumulative(keys.end)) {
             (Some(start), Some(end)) => end - start,
             _ => 0,
         };
         let streams = 0..self.events.len();
         streams
-            .map(|stream| self.of_stream(stream).iter().map(puts).sum())
+            .map(|stream| self.stream_watchers(stream).iter().map(puts).sum())
             .collect()
     }
 
-    /// Events on all streams.
+    /// Returns the total number of events received.
     pub(super) fn delivered(&self) -> u64 {
         let events = self.events.iter();
         events.map(|events| events.load(Ordering::Relaxed)).sum()
     }
 
-    /// Messages with events.
+    /// Returns the number of responses that contained events.
     pub(super) fn responses(&self) -> u64 {
         self.responses.load(Ordering::Relaxed)
     }

@@ -1,4 +1,4 @@
-//! Operations beside watchers: as fast as possible or at a rate. Puts are stamped with the time, and counted by key.
+//! The writers of a watch workload. Puts carry a timestamp and are counted per key.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -9,13 +9,13 @@ use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
 
 use crate::latency::Histogram;
-use crate::load::drive::{Schedule, Signals};
-use crate::load::pace::Pace;
+use crate::load::drive::{RunControl, Schedule};
+use crate::load::pacer::Pacer;
 use crate::load::unary::{PUT, RANGE, TXN, Worker, check_revision, nanoseconds};
-use crate::load::{PAGE, Plan, Portion};
+use crate::load::{MixEntry, PAGE_SIZE, Plan};
 use crate::wire::{Channel, Method, Request};
 
-/// Stamps puts and reads the stamps of events: nanoseconds since it was made.
+/// The clock for put timestamps, in nanoseconds since its creation.
 #[derive(Clone, Copy)]
 pub(super) struct Clock(Instant);
 
@@ -28,78 +28,80 @@ impl Clock {
         self.at(Instant::now())
     }
 
-    fn at(self, moment: Instant) -> u64 {
-        nanoseconds(moment.saturating_duration_since(self.0))
+    fn at(self, instant: Instant) -> u64 {
+        nanoseconds(instant.saturating_duration_since(self.0))
     }
 }
 
-/// Operations that are alike.
+/// One type of operation in the mix.
 #[derive(Clone)]
-struct Kind {
+struct Operation {
     method: Method,
     request: Request,
     keys: Range<u64>,
     is_put: bool,
-    /// The share of all operations that this kind and those before it have.
-    until: f64,
+    /// The fraction of all operations that belong to this type or an earlier one.
+    cumulative_share: f64,
 }
 
-impl Kind {
-    /// Those of a plan.
-    fn all(plan: &Plan) -> Result<Vec<Kind>> {
+impl Operation {
+    /// Returns the operation types of a plan.
+    fn all(plan: &Plan) -> Result<Vec<Operation>> {
         let (endpoint, prefix) = (plan.endpoints[0], &plan.prefix);
         if plan.mix.is_empty() {
-            return Ok(vec![Kind {
+            return Ok(vec![Operation {
                 method: Method::new(endpoint, PUT)?,
                 request: Request::put(prefix, plan.value_size),
                 keys: 0..plan.keys,
                 is_put: true,
-                until: 1.0,
+                cumulative_share: 1.0,
             }]);
         }
-        let all: f64 = plan.mix.iter().map(|portion| portion.rate).sum();
-        let mut until = 0.0;
-        let kinds = plan.mix.iter().map(|portion| {
-            let Portion {
+        let all: f64 = plan.mix.iter().map(|entry| entry.rate).sum();
+        let mut cumulative_share = 0.0;
+        let operations = plan.mix.iter().map(|entry| {
+            let MixEntry {
                 keys, value_size, ..
-            } = portion;
-            until += portion.rate / all;
+            } = entry;
+            cumulative_share += entry.rate / all;
             let (path, request) = match value_size {
-                Some(size) => (TXN, Request::change(prefix, *size)),
-                None => (RANGE, Request::page(prefix, keys.end, PAGE.cast_signed())),
+                Some(size) => (TXN, Request::unconditional_update(prefix, *size)),
+                None => (
+                    RANGE,
+                    Request::page(prefix, keys.end, PAGE_SIZE.cast_signed()),
+                ),
             };
-            Ok(Kind {
+            Ok(Operation {
                 method: Method::new(endpoint, path)?,
                 request,
                 keys: keys.clone(),
                 is_put: value_size.is_some(),
-                until,
+                cumulative_share,
             })
         });
-        kinds.collect()
+        operations.collect()
     }
 }
 
 /// All writers of a prefix.
 pub(super) struct Writers {
-    kinds: Vec<Kind>,
+    operations: Vec<Operation>,
     clock: Clock,
-    pace: Pace,
+    pacer: Pacer,
     running: AtomicUsize,
     /// Acknowledged puts, by key.
     puts: Vec<AtomicU64>,
     latencies: Histogram,
-    /// Of reads between the puts.
+    /// Latency of the reads in a mixed workload.
     reads: Histogram,
 }
 
 impl Writers {
-    /// The writers of a plan.
     pub(super) fn new(plan: &Plan, clock: Clock) -> Result<Writers> {
         Ok(Writers {
-            kinds: Kind::all(plan)?,
+            operations: Operation::all(plan)?,
             clock,
-            pace: Pace::new(plan.rate),
+            pacer: Pacer::new(plan.rate),
             running: AtomicUsize::new(plan.in_flight),
             puts: (0..plan.keys).map(|_| AtomicU64::new(0)).collect(),
             latencies: Histogram::new(),
@@ -107,15 +109,15 @@ impl Writers {
         })
     }
 
-    /// One writer: one operation after the other until the time is up.
+    /// Runs one writer until the schedule ends.
     pub(super) async fn run(
         &self,
         number: usize,
         channel: Channel,
-        signals: Signals,
+        control: RunControl,
     ) -> Result<()> {
-        let schedule = signals.schedule().await?;
-        let written = self.write(number, channel, &signals, schedule).await;
+        let schedule = control.schedule().await?;
+        let written = self.write(number, channel, &control, schedule).await;
         self.running.fetch_sub(1, Ordering::Release);
         written
     }
@@ -124,40 +126,46 @@ impl Writers {
         &self,
         number: usize,
         mut channel: Channel,
-        signals: &Signals,
+        control: &RunControl,
         schedule: Schedule,
     ) -> Result<()> {
-        let (mut kinds, mut random) = (self.kinds.clone(), SmallRng::seed_from_u64(number as u64));
-        while let Some(turn) = self.pace.turn(signals, schedule).await {
-            let place = random.random::<u64>() as f64 / u64::MAX as f64;
-            let place = kinds.iter().position(|kind| place < kind.until);
-            let kind = &mut kinds[place.unwrap_or(0)];
-            let key = kind.keys.start + random.random_range(0..kind.keys.end - kind.keys.start);
-            let stamp = self.clock.at(turn.begin);
-            if turn.is_missed {
+        let (mut operations, mut random) = (
+            self.operations.clone(),
+            SmallRng::seed_from_u64(number as u64),
+        );
+        while let Some(slot) = self.pacer.next_slot(control, schedule).await {
+            let draw = random.random::<u64>() as f64 / u64::MAX as f64;
+            let index = operations
+                .iter()
+                .position(|operation| draw < operation.cumulative_share);
+            let operation = &mut operations[index.unwrap_or(0)];
+            let key = operation.keys.start
+                + random.random_range(0..operation.keys.end - operation.keys.start);
+            let stamp = self.clock.at(slot.begin);
+            if slot.is_missed {
                 self.latencies.record(self.clock.now() - stamp);
                 continue;
             }
-            let request = kind.request.fill_stamped(key, stamp, &mut random);
-            check_revision(&channel.call(&kind.method, request).await?)?;
-            let took = self.clock.now() - stamp;
-            if kind.is_put {
+            let request = operation.request.fill_stamped(key, stamp, &mut random);
+            check_revision(&channel.call(&operation.method, request).await?)?;
+            let latency = self.clock.now() - stamp;
+            if operation.is_put {
                 self.puts[usize::try_from(key)?].fetch_add(1, Ordering::Relaxed);
-                self.latencies.record(took);
+                self.latencies.record(latency);
             } else {
-                self.reads.record(took);
+                self.reads.record(latency);
             }
         }
         Ok(())
     }
 
-    /// One writer of the resource API: updates its own objects until the time is up.
-    pub(super) async fn update(&self, mut worker: Worker, signals: Signals) -> Result<()> {
-        let schedule = signals.schedule().await?;
-        while self.pace.turn(&signals, schedule).await.is_some() {
+    /// Runs one Kubernetes API writer, which updates its own objects until the schedule ends.
+    pub(super) async fn update(&self, mut worker: Worker, control: RunControl) -> Result<()> {
+        let schedule = control.schedule().await?;
+        while self.pacer.next_slot(&control, schedule).await.is_some() {
             let begin = self.clock.now();
-            worker.operate().await?;
-            // Everybody watches all objects, so it does not matter which one it was.
+            worker.run_operation().await?;
+            // All watchers watch all objects, so the key does not matter.
             self.puts[0].fetch_add(1, Ordering::Relaxed);
             self.latencies.record(self.clock.now() - begin);
         }
@@ -165,19 +173,19 @@ impl Writers {
         Ok(())
     }
 
-    /// Whether the last answer has come: then the counts are final.
-    pub(super) fn have_ended(&self) -> bool {
+    /// Returns whether all writers have finished, after which the counts are final.
+    pub(super) fn are_finished(&self) -> bool {
         self.running.load(Ordering::Acquire) == 0
     }
 
-    /// Acknowledged puts.
+    /// Returns the number of acknowledged puts.
     pub(super) fn puts(&self) -> u64 {
         let puts = self.puts.iter();
         puts.map(|puts| puts.load(Ordering::Relaxed)).sum()
     }
 
-    /// Acknowledged puts of the keys below each number, so that those of a range are a difference.
-    pub(super) fn puts_below(&self) -> Vec<u64> {
+    /// Returns the prefix sums of acknowledged puts by key number, so that the count for a range is one subtraction.
+    pub(super) fn cumulative_puts(&self) -> Vec<u64> {
         let mut below = vec![0];
         let mut sum = 0;
         for puts in &self.puts {
@@ -187,12 +195,12 @@ impl Writers {
         below
     }
 
-    /// Latencies of puts, which do not wait for deliveries.
+    /// Latency of the puts, excluding event delivery.
     pub(super) fn latencies(&self) -> &Histogram {
         &self.latencies
     }
 
-    /// Latencies of reads between the puts.
+    /// Latency of the reads in a mixed workload.
     pub(super) fn reads(&self) -> &Histogram {
         &self.reads
     }

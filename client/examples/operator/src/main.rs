@@ -1,5 +1,5 @@
-//! An operator on the Kubernetes API: the label `entries` of each ConfigMap says how many entries it has. It goes on when a
-//! member is away.
+//! An operator for the Kubernetes API that labels each ConfigMap with its number of `entries`. It fails over when a
+//! member is unavailable.
 //!
 //! `KUBECONFIG=admin.kubeconfig cargo run -p operator-example -- https://10.0.0.1:6443,https://10.0.0.2:6443`
 
@@ -29,18 +29,20 @@ async fn reconcile(map: Arc<ConfigMap>, client: Arc<Client>) -> Result<Action, k
     Ok(Action::await_change())
 }
 
-fn again(map: Arc<ConfigMap>, error: &kube::Error, _: Arc<Client>) -> Action {
+fn error_policy(map: Arc<ConfigMap>, error: &kube::Error, _: Arc<Client>) -> Action {
     eprintln!("{}: {error}", map.name_any());
     Action::requeue(Duration::from_secs(1))
 }
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let servers = env::args().nth(1).ok_or("say where the servers are")?;
+    let servers = env::args()
+        .nth(1)
+        .ok_or("usage: operator-example <server URLs>")?;
     let client = holdfast_client::kube(servers).await?;
     let maps: Api<ConfigMap> = Api::all(client.clone());
     Controller::new(maps, watcher::Config::default())
-        .run(reconcile, again, Arc::new(client))
+        .run(reconcile, error_policy, Arc::new(client))
         .for_each(async |_| ())
         .await;
     Ok(())

@@ -1,19 +1,19 @@
-//! The index over many runs: a row for each kind of run, a group of columns for each system.
+//! The index page of many runs, with one row per kind of run and one group of columns per system.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 use super::{PAGE, document, escape, write};
-use crate::cluster::check::Verdict;
-use crate::cluster::conditions::Conditions;
-use crate::cluster::suite::figure;
+use crate::cluster::checker::Verdict;
+use crate::cluster::config::RunConfig;
+use crate::cluster::suite::format_count;
 
 /// A run in an index.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
-    pub(crate) folder: PathBuf,
-    pub(crate) conditions: Conditions,
+    pub(crate) dir: PathBuf,
+    pub(crate) config: RunConfig,
     pub(crate) verdict: Verdict,
 }
 
@@ -24,34 +24,29 @@ pub(crate) fn write_index(path: &Path, entries: &[Entry]) -> anyhow::Result<()> 
 }
 
 fn render(base: &Path, entries: &[Entry]) -> String {
-    let mut systems: Vec<String> = entries
-        .iter()
-        .map(|entry| entry.conditions.system())
-        .collect();
+    let mut systems: Vec<String> = entries.iter().map(|entry| entry.config.system()).collect();
     systems.sort();
     systems.dedup();
     let mut rows: BTreeMap<String, Vec<&Entry>> = BTreeMap::new();
     for entry in entries {
-        rows.entry(entry.conditions.title())
-            .or_default()
-            .push(entry);
+        rows.entry(entry.config.title()).or_default().push(entry);
     }
     let mut body = format!(
         "<h1>Clusters under faults: {}</h1>\n",
-        escape(&systems.join(" beside "))
+        escape(&systems.join(" vs. "))
     );
     body.push_str("<table><tr><th>system</th><th class=\"num\">runs</th><th class=\"num\">ok</th><th class=\"num\">operations</th>\
-        <th class=\"num\">contradictions</th><th class=\"num\">faults</th><th class=\"num\">leader taken to next write: times</th>\
+        <th class=\"num\">violations</th><th class=\"num\">faults</th><th class=\"num\">failovers</th>\
         <th class=\"num\">median</th><th class=\"num\">longest</th></tr>");
     for system in &systems {
-        let of: Vec<&Entry> = entries
+        let runs: Vec<&Entry> = entries
             .iter()
-            .filter(|entry| entry.conditions.system() == *system)
+            .filter(|entry| entry.config.system() == *system)
             .collect();
-        let sum = |count: fn(&Entry) -> u64| of.iter().map(|entry| count(entry)).sum::<u64>();
-        let mut gaps: Vec<f64> = of
+        let sum = |count: fn(&Entry) -> u64| runs.iter().map(|entry| count(entry)).sum::<u64>();
+        let mut gaps: Vec<f64> = runs
             .iter()
-            .flat_map(|entry| &entry.verdict.measures.gaps)
+            .flat_map(|entry| &entry.verdict.stats.gaps)
             .filter_map(|gap| gap.ms)
             .collect();
         gaps.sort_by(f64::total_cmp);
@@ -60,11 +55,11 @@ fn render(base: &Path, entries: &[Entry]) -> String {
             "<tr><td>{}</td><td class=\"num\">{}</td><td class=\"num\">{}</td><td class=\"num\">{}</td><td class=\"num\">{}</td>\
              <td class=\"num\">{}</td><td class=\"num\">{}</td><td class=\"num\">{}</td><td class=\"num\">{}</td></tr>",
             escape(system),
-            of.len(),
+            runs.len(),
             sum(|entry| u64::from(entry.verdict.is_pass())),
-            figure(sum(|entry| entry.verdict.measures.ok)),
-            sum(|entry| entry.verdict.broken.values().sum()),
-            sum(|entry| entry.verdict.measures.faults.values().sum()),
+            format_count(sum(|entry| entry.verdict.stats.ok)),
+            sum(|entry| entry.verdict.violation_counts.values().sum()),
+            sum(|entry| entry.verdict.stats.faults.values().sum()),
             gaps.len(),
             gaps.get(gaps.len() / 2)
                 .map_or("-".to_owned(), |gap| format!("{gap:.0} ms")),
@@ -78,7 +73,7 @@ fn render(base: &Path, entries: &[Entry]) -> String {
     for system in &systems {
         let _ = write!(
             body,
-            "<th>{}</th><th class=\"num\">answered</th><th class=\"num\">unknown</th><th class=\"num\">next write</th>",
+            "<th>{}</th><th class=\"num\">ok</th><th class=\"num\">indeterminate</th><th class=\"num\">failover</th>",
             escape(system)
         );
     }
@@ -86,11 +81,11 @@ fn render(base: &Path, entries: &[Entry]) -> String {
     for (title, entries) in rows {
         let _ = write!(body, "<tr><td>{}</td>", escape(&title));
         for system in &systems {
-            let of: Vec<&&Entry> = entries
+            let runs: Vec<&&Entry> = entries
                 .iter()
-                .filter(|entry| entry.conditions.system() == *system)
+                .filter(|entry| entry.config.system() == *system)
                 .collect();
-            cells(&mut body, base, &of);
+            cells(&mut body, base, &runs);
         }
         body.push_str("</tr>");
     }
@@ -98,7 +93,7 @@ fn render(base: &Path, entries: &[Entry]) -> String {
     document("Clusters under faults", &body)
 }
 
-/// Several runs of one kind share a cell.
+/// Renders the cells of one row and system. Runs of the same kind share them.
 fn cells(body: &mut String, base: &Path, entries: &[&&Entry]) {
     if entries.is_empty() {
         body.push_str("<td></td><td></td><td></td><td></td>");
@@ -106,26 +101,26 @@ fn cells(body: &mut String, base: &Path, entries: &[&&Entry]) {
     }
     body.push_str("<td>");
     for entry in entries {
-        let folder = entry.folder.strip_prefix(base).unwrap_or(&entry.folder);
+        let dir = entry.dir.strip_prefix(base).unwrap_or(&entry.dir);
         let _ = write!(
             body,
             "<a class=\"verdict {0}\" href=\"{1}\" title=\"seed {2}\">{0}</a> ",
-            entry.verdict.word(),
-            escape(&folder.join(PAGE).to_string_lossy()),
-            entry.conditions.seed
+            entry.verdict.label(),
+            escape(&dir.join(PAGE).to_string_lossy()),
+            entry.config.seed
         );
     }
     let sum = |count: fn(&Entry) -> u64| entries.iter().map(|entry| count(entry)).sum::<u64>();
     let gaps = entries
         .iter()
-        .flat_map(|entry| &entry.verdict.measures.gaps)
+        .flat_map(|entry| &entry.verdict.stats.gaps)
         .filter_map(|gap| gap.ms);
     let longest = gaps.fold(0.0, f64::max);
     let _ = write!(
         body,
         "</td><td class=\"num\">{}</td><td class=\"num\">{}</td><td class=\"num\">{}</td>",
-        figure(sum(|entry| entry.verdict.measures.ok)),
-        figure(sum(|entry| entry.verdict.measures.indefinite)),
+        format_count(sum(|entry| entry.verdict.stats.ok)),
+        format_count(sum(|entry| entry.verdict.stats.indeterminate)),
         if longest > 0.0 {
             format!("{longest:.0} ms")
         } else {

@@ -1,9 +1,9 @@
-//! The picture of a run: faults, leaders, and what each member answered and how fast, over time.
+//! The SVG timeline of a run: faults, leaders, and each member's throughput and latency.
 
 use std::fmt::Write as _;
 
 use super::escape;
-use crate::cluster::conditions::Conditions;
+use crate::cluster::config::RunConfig;
 use crate::cluster::history::{History, Outcome};
 use crate::cluster::node::{name, names};
 
@@ -12,23 +12,23 @@ const LEFT: f64 = 64.0;
 const RIGHT: f64 = 12.0;
 const FAULT_ROWS: usize = 3;
 const ROW: f64 = 20.0;
-/// Room for the name of a fault.
-const LABEL_ROOM: f64 = 160.0;
+/// The width reserved for the label of a fault.
+const FAULT_LABEL_WIDTH: f64 = 160.0;
 const LEADER: f64 = 26.0;
-/// The smallest width of a leader's bar that has a name on it.
-const LABEL: f64 = 56.0;
+/// The minimum width of a leader bar that gets a label.
+const MIN_LABELED_WIDTH: f64 = 56.0;
 const COUNTS: f64 = 56.0;
 const LATENCY: f64 = 44.0;
 const GAP: f64 = 16.0;
-/// The latency panel is logarithmic, from one millisecond on.
+/// The top of the latency panel, which is logarithmic and starts at one millisecond.
 const LATENCY_TOP_MS: f64 = 10_000.0;
 
-/// What one member did in one stretch of time.
+/// The operations of one member in one time interval.
 #[derive(Clone, Debug, Default)]
 struct Bin {
     ok: u32,
-    definite: u32,
-    indefinite: u32,
+    failed: u32,
+    indeterminate: u32,
     latencies_ms: Vec<f64>,
 }
 
@@ -42,17 +42,17 @@ impl Scale {
     }
 }
 
-#[allow(clippy::cast_precision_loss, reason = "a place in a picture")]
+#[allow(clippy::cast_precision_loss, reason = "an SVG coordinate")]
 fn seconds(nanoseconds: u64) -> f64 {
     nanoseconds as f64 / 1e9
 }
 
-#[allow(clippy::cast_precision_loss, reason = "a place in a picture")]
+#[allow(clippy::cast_precision_loss, reason = "an SVG coordinate")]
 fn float(count: usize) -> f64 {
     count as f64
 }
 
-pub(super) fn draw(conditions: &Conditions, history: &History) -> String {
+pub(super) fn draw(config: &RunConfig, history: &History) -> String {
     let last = history
         .operations
         .iter()
@@ -64,21 +64,21 @@ pub(super) fn draw(conditions: &Conditions, history: &History) -> String {
     };
     let top_of_nodes = ROW * float(FAULT_ROWS) + LEADER + 2.0 * GAP;
     let node_height = COUNTS + LATENCY + GAP + 6.0;
-    let places = history
+    let nodes = history
         .operations
         .iter()
         .map(|operation| operation.node + 1)
         .max()
         .unwrap_or(0);
-    let places = places.max(conditions.nodes);
-    let height = top_of_nodes + node_height * float(places) + 24.0;
+    let nodes = nodes.max(config.nodes);
+    let height = top_of_nodes + node_height * float(nodes) + 24.0;
     let mut svg = format!(
-        "<svg viewBox=\"0 0 {WIDTH} {height:.0}\" role=\"img\" aria-label=\"faults, leaders, answers and latency over time\">\n"
+        "<svg viewBox=\"0 0 {WIDTH} {height:.0}\" role=\"img\" aria-label=\"faults, leaders, throughput and latency over time\">\n"
     );
     grid(&mut svg, &scale, height - 20.0);
     faults(&mut svg, &scale, history, height - 20.0);
     leaders(&mut svg, &scale, history, ROW * float(FAULT_ROWS) + GAP);
-    for node in 0..places {
+    for node in 0..nodes {
         let top = top_of_nodes + node_height * float(node);
         member(&mut svg, &scale, history, node, top);
     }
@@ -112,48 +112,48 @@ fn faults(svg: &mut String, scale: &Scale, history: &History, bottom: f64) {
         let width = (to - from).max(2.0);
         let y = ROW * float(number % FAULT_ROWS);
         let label = format!("{} {}", fault.kind, names(&fault.nodes));
-        let (at, anchor) = if from > WIDTH - LABEL_ROOM {
+        let (at, anchor) = if from > WIDTH - FAULT_LABEL_WIDTH {
             (WIDTH - RIGHT, "end")
         } else {
             (from, "start")
         };
-        let color = if fault.happened {
-            "var(--unknown)"
+        let color = if fault.injected {
+            "var(--indeterminate)"
         } else {
-            "var(--definite)"
+            "var(--failed)"
         };
         let _ = writeln!(
             svg,
             "<g><title>{}</title><rect x=\"{from:.1}\" y=\"0\" width=\"{width:.1}\" height=\"{bottom:.0}\" fill=\"var(--fault)\"/>\
              <rect x=\"{from:.1}\" y=\"{y:.1}\" width=\"{width:.1}\" height=\"4\" rx=\"2\" fill=\"{color}\"/>\
              <text class=\"strong\" x=\"{at:.1}\" y=\"{:.1}\" text-anchor=\"{anchor}\">{}</text></g>",
-            escape(&fault.proof),
+            escape(&fault.evidence),
             y + 15.0,
             escape(&label)
         );
     }
 }
 
-/// Draws which member said that it leads, and in which term.
+/// Draws which member claimed leadership in which term.
 fn leaders(svg: &mut String, scale: &Scale, history: &History, top: f64) {
     let _ = write!(svg, "<text x=\"0\" y=\"{:.0}\">leader</text>", top + 17.0);
-    let mut reigns: Vec<(u64, usize, u64, u64)> = Vec::new();
+    let mut leaderships: Vec<(u64, usize, u64, u64)> = Vec::new();
     for status in history.statuses.iter().filter(|status| status.leads()) {
-        match reigns
+        match leaderships
             .iter_mut()
             .find(|(term, node, _, _)| (*term, *node) == (status.term, status.node))
         {
-            Some(reign) => reign.3 = status.time,
-            None => reigns.push((status.term, status.node, status.time, status.time)),
+            Some(leadership) => leadership.3 = status.time,
+            None => leaderships.push((status.term, status.node, status.time, status.time)),
         }
     }
-    for (number, (term, node, from, to)) in reigns.iter().enumerate() {
+    for (number, (term, node, from, to)) in leaderships.iter().enumerate() {
         let (x, end) = (scale.x(*from), scale.x(*to));
         let width = (end - x).max(3.0);
-        // A deposed leader that does not know it yet overlaps with its successor.
+        // A deposed leader that is unaware of it overlaps with its successor.
         let y = top + if number % 2 == 0 { 0.0 } else { LEADER / 2.0 };
         let text = format!("{} term {term}", name(*node));
-        let label = if width > LABEL {
+        let label = if width > MIN_LABELED_WIDTH {
             let (x, y) = (x + 4.0, y + 9.5);
             format!("<text class=\"on\" x=\"{x:.1}\" y=\"{y:.1}\">{text}</text>")
         } else {
@@ -172,9 +172,9 @@ fn leaders(svg: &mut String, scale: &Scale, history: &History, top: f64) {
 fn member(svg: &mut String, scale: &Scale, history: &History, node: usize, top: f64) {
     let bins = bins(scale, history, node);
     let (count_base, latency_base) = (top + COUNTS, top + COUNTS + 6.0 + LATENCY);
-    let most = bins
+    let max_count = bins
         .iter()
-        .map(|bin| bin.ok + bin.definite + bin.indefinite)
+        .map(|bin| bin.ok + bin.failed + bin.indeterminate)
         .max()
         .unwrap_or(0)
         .max(1);
@@ -188,7 +188,7 @@ fn member(svg: &mut String, scale: &Scale, history: &History, node: usize, top: 
         node % 5 + 1,
         name(node),
         top + 26.0,
-        f64::from(most) / (scale.seconds / float(bins.len())),
+        f64::from(max_count) / (scale.seconds / float(bins.len())),
         latency_base - LATENCY / 2.0 + 4.0,
         LEFT - 4.0,
         latency_base - LATENCY + 8.0,
@@ -208,11 +208,11 @@ fn member(svg: &mut String, scale: &Scale, history: &History, node: usize, top: 
         let mut y = count_base;
         for (count, color) in [
             (bin.ok, "ok"),
-            (bin.definite, "definite"),
-            (bin.indefinite, "unknown"),
+            (bin.failed, "failed"),
+            (bin.indeterminate, "indeterminate"),
         ] {
             if count > 0 {
-                let height = f64::from(count) / f64::from(most) * (COUNTS - 4.0);
+                let height = f64::from(count) / f64::from(max_count) * (COUNTS - 4.0);
                 y -= height;
                 let _ = write!(
                     svg,
@@ -229,7 +229,7 @@ fn member(svg: &mut String, scale: &Scale, history: &History, node: usize, top: 
             point(&mut middle, is_down, at, latency_base, median);
             point(&mut slowest, is_down, at, latency_base, worst);
         }
-        // Leave a gap where nothing was answered, instead of a line across it.
+        // Break the line where no operation succeeded.
         is_down = !latencies.is_empty();
     }
     let _ = writeln!(
@@ -257,28 +257,28 @@ fn bins(scale: &Scale, history: &History, node: usize) -> Vec<Bin> {
             .unwrap_or(0)
             / 240,
     );
-    let place = |time: u64| usize::try_from(time / width).unwrap_or(0);
+    let bin_index = |time: u64| usize::try_from(time / width).unwrap_or(0);
     #[allow(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
         reason = "a run lasts hours at most"
     )]
-    let last = place((scale.seconds * 1e9) as u64);
+    let last = bin_index((scale.seconds * 1e9) as u64);
     let mut bins = vec![Bin::default(); last + 1];
     for operation in history
         .operations
         .iter()
         .filter(|operation| operation.node == node)
     {
-        let bin = &mut bins[place(operation.returned).min(last)];
+        let bin = &mut bins[bin_index(operation.returned).min(last)];
         match operation.outcome {
             Outcome::Ok => {
                 bin.ok += 1;
                 bin.latencies_ms
                     .push(seconds(operation.returned - operation.invoke) * 1e3);
             }
-            Outcome::Definite => bin.definite += 1,
-            Outcome::Indefinite => bin.indefinite += 1,
+            Outcome::Failed => bin.failed += 1,
+            Outcome::Indeterminate => bin.indeterminate += 1,
         }
     }
     bins

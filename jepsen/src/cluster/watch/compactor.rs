@@ -1,4 +1,4 @@
-//! Compacts the history while others watch it.
+//! Compacts the history concurrently with the watchers.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,24 +12,24 @@ use crate::cluster::model::Op;
 use crate::cluster::world::World;
 use crate::sim::SimRng;
 
-/// How many revisions below the newest one are left, at most.
-const LEFT: i64 = 400;
+/// The maximum number of revisions that a compaction retains below the latest one.
+const MAX_RETAINED_REVISIONS: i64 = 400;
 
-/// Compacts now and then until the run is over, but never above what at least one recorder has: so the recorders
-/// together keep the whole history, which the checker needs.
+/// Compacts at random intervals until the run ends. It never passes the most advanced recorder, so that the recorders
+/// together hold the complete history, which the checker needs.
 pub(crate) async fn compactor(world: Arc<World>, mut rng: SimRng) {
     let mut process = world.new_process();
-    while !world.is_over() {
+    while !world.is_stopped() {
         tokio::time::sleep(Duration::from_millis(rng.random_range(100..2_000))).await;
         let recorded = world.recorders.iter();
-        let recorded = recorded.map(|reached| reached.load(Ordering::Relaxed));
+        let recorded = recorded.map(|synced_revision| synced_revision.load(Ordering::Relaxed));
         let newest = recorded.max().unwrap_or(0);
-        let left = if rng.random() {
+        let retained = if rng.random() {
             0
         } else {
-            rng.random_range(0..LEFT)
+            rng.random_range(0..MAX_RETAINED_REVISIONS)
         };
-        let revision = newest - left;
+        let revision = newest - retained;
         if revision <= world.compacted() {
             continue;
         }
@@ -39,8 +39,8 @@ pub(crate) async fn compactor(world: Arc<World>, mut rng: SimRng) {
         world.compacting(revision);
         let mut connection = Connection::new(world.endpoints[node].clone(), world.timeout);
         let op = Op::Compact { revision };
-        let operation = world.ask(&mut connection, process, node, op).await;
-        if operation.outcome == Outcome::Indefinite {
+        let operation = world.invoke(&mut connection, process, node, op).await;
+        if operation.outcome == Outcome::Indeterminate {
             process = world.new_process();
         }
     }

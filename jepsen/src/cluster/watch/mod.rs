@@ -1,18 +1,18 @@
-//! Watchers of a cluster under faults, and what they were told.
+//! Watch clients, and the record of their responses.
 //!
-//! - `asked`: what a watcher asks for, and how that is chosen;
-//! - `stream`: one stream with its watchers, and what comes on it;
-//! - `users`: who opens streams: recorders, the crowd, and visitors;
-//! - `compactor`: compacts the history while they watch;
-//! - `record`: everything that they were told.
+//! - `spec`: the parameters of a watcher;
+//! - `stream`: one gRPC stream and its watchers;
+//! - `clients`: recorders, persistent watchers and churn clients;
+//! - `compactor`: concurrent compactions;
+//! - `record`: all recorded requests and responses.
 
-mod asked;
+mod clients;
 mod compactor;
 mod record;
+mod spec;
 mod stream;
-mod users;
 
-pub(crate) use asked::Asked;
+pub(crate) use clients::{recorder, start_watch_clients};
 pub(crate) use compactor::compactor;
-pub(crate) use record::{Delivery, Record, Said, Watcher};
-pub(crate) use users::{recorder, start_users};
+pub(crate) use record::{Delivery, Record, ResponseKind, Watcher};
+pub(crate) use spec::WatchSpec;

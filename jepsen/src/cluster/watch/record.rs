@@ -1,11 +1,11 @@
-//! Everything that watchers asked for and were told. An event that many watchers got is kept only once.
+//! The record of all watchers and their responses. An event that many watchers received is stored once.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::Asked;
+use super::WatchSpec;
 use crate::cluster::history::{read_lines, write_lines};
 use crate::cluster::model::Change;
 
@@ -14,60 +14,63 @@ use crate::cluster::model::Change;
 pub(crate) struct Watcher {
     pub(crate) stream: usize,
     pub(crate) node: usize,
-    pub(crate) asked: Asked,
-    /// The number of the watcher that it resumes.
+    #[serde(rename = "asked")]
+    pub(crate) spec: WatchSpec,
+    /// The index of the watcher that this one resumes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) resumes: Option<usize>,
-    /// Whether it stays until the end of the run, or is resumed by another watcher that does.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) stays: bool,
-    /// When its client asked to cancel it.
+    /// Whether it runs until the end of the run, or is resumed by a watcher that does.
+    #[serde(rename = "stays", default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) persistent: bool,
+    /// When its client requested its cancellation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) cancelled: Option<u64>,
 }
 
-/// What a response is.
+/// The kind of a watch response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Said {
+pub(crate) enum ResponseKind {
     Created,
     /// The watcher could not be created.
-    Refused,
+    #[serde(rename = "refused")]
+    Rejected,
     Events,
-    /// Events, and the rest of the response follows.
-    Piece,
-    /// No events: progress.
+    /// A fragment with events. The rest of the response follows.
+    #[serde(rename = "piece")]
+    Fragment,
+    /// A progress notification.
     Empty,
-    /// The watcher ended; with the compacted revision if a compaction was the reason, else 0.
+    /// The watcher was canceled. Holds the compact revision if a compaction caused that, and otherwise 0.
     Cancelled(i64),
 }
 
-/// One response.
+/// One received response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Delivery {
     pub(crate) stream: usize,
-    /// The watcher that it is for; `None` for all watchers of the stream.
+    /// The watcher that it is for, or `None` for all watchers of the stream.
     pub(crate) watcher: Option<usize>,
     pub(crate) time: u64,
     /// The revision in its header.
     pub(crate) revision: i64,
-    pub(crate) said: Said,
+    pub(crate) kind: ResponseKind,
     first: usize,
     count: usize,
 }
 
-/// A delivery as a line of a file. It is short because there are millions of them.
-type Line = (usize, Option<usize>, u64, i64, Said, Vec<u32>);
+/// The serialized form of a delivery. It is compact because there are millions of them.
+type Line = (usize, Option<usize>, u64, i64, ResponseKind, Vec<u32>);
 
-/// Everything, in the order in which it came.
+/// All watchers and responses, in order of arrival.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Record {
     pub(crate) watchers: Vec<Watcher>,
     pub(crate) deliveries: Vec<Delivery>,
-    /// Every event that was told to anybody, once.
+    /// All distinct events, indexed by event ID.
     pub(crate) events: Vec<Change>,
-    /// The events of all deliveries, one after the other, by their numbers.
-    told: Vec<u32>,
+    /// The event IDs of all deliveries, concatenated.
+    event_ids: Vec<u32>,
     numbers: HashMap<Change, u32>,
     streams: usize,
 }
@@ -77,13 +80,13 @@ const EVENTS: &str = "events.jsonl";
 const DELIVERIES: &str = "watch.jsonl";
 
 impl Record {
-    /// A number for a stream.
+    /// Allocates a stream ID.
     pub(crate) fn open(&mut self) -> usize {
         self.streams += 1;
         self.streams - 1
     }
 
-    /// Adds a watcher and returns its number.
+    /// Adds a watcher and returns its index.
     pub(crate) fn watch(&mut self, watcher: Watcher) -> usize {
         self.watchers.push(watcher);
         self.watchers.len() - 1
@@ -96,41 +99,41 @@ impl Record {
         watcher: Option<usize>,
         time: u64,
         revision: i64,
-        said: Said,
+        kind: ResponseKind,
         events: Vec<Change>,
     ) {
-        let (first, count) = (self.told.len(), events.len());
+        let (first, count) = (self.event_ids.len(), events.len());
         for event in events {
             let next = u32::try_from(self.events.len()).unwrap_or(u32::MAX);
             let number = *self.numbers.entry(event).or_insert_with_key(|event| {
                 self.events.push(event.clone());
                 next
             });
-            self.told.push(number);
+            self.event_ids.push(number);
         }
         self.deliveries.push(Delivery {
             stream,
             watcher,
             time,
             revision,
-            said,
+            kind,
             first,
             count,
         });
     }
 
-    /// The events of a response, by their numbers.
-    pub(crate) fn told(&self, delivery: &Delivery) -> &[u32] {
-        &self.told[delivery.first..delivery.first + delivery.count]
+    /// Returns the IDs of the events in a response.
+    pub(crate) fn event_ids(&self, delivery: &Delivery) -> &[u32] {
+        &self.event_ids[delivery.first..delivery.first + delivery.count]
     }
 
-    /// The last event of a response.
+    /// Returns the last event of a response.
     pub(crate) fn last(&self, delivery: &Delivery) -> Option<&Change> {
-        let number = self.told(delivery).last()?;
+        let number = self.event_ids(delivery).last()?;
         self.events.get(*number as usize)
     }
 
-    /// The history as the recorders got it: each revision from the first recorder that was told of it.
+    /// Reconstructs the history from the recorders, taking each revision from the first one that received it.
     pub(crate) fn everything(&self) -> Vec<Change> {
         let mut by_revision: BTreeMap<i64, Vec<Change>> = BTreeMap::new();
         let mut open: HashMap<usize, Vec<Change>> = HashMap::new();
@@ -139,20 +142,22 @@ impl Record {
                 continue;
             };
             let watcher = &self.watchers[number];
-            let is_recorder = watcher.stays && watcher.asked.is_everything();
-            if !is_recorder || !matches!(delivery.said, Said::Events | Said::Piece) {
+            let is_recorder = watcher.persistent && watcher.spec.is_everything();
+            if !is_recorder
+                || !matches!(delivery.kind, ResponseKind::Events | ResponseKind::Fragment)
+            {
                 continue;
             }
-            let told = self.told(delivery).iter().map(|&number| Change {
+            let event_ids = self.event_ids(delivery).iter().map(|&number| Change {
                 previous: None,
                 ..self.events[number as usize].clone()
             });
-            open.entry(number).or_default().extend(told);
-            if delivery.said == Said::Piece {
+            open.entry(number).or_default().extend(event_ids);
+            if delivery.kind == ResponseKind::Fragment {
                 continue;
             }
-            let told = open.remove(&number).unwrap_or_default();
-            for changes in told.chunk_by(|a, b| a.revision == b.revision) {
+            let event_ids = open.remove(&number).unwrap_or_default();
+            for changes in event_ids.chunk_by(|a, b| a.revision == b.revision) {
                 by_revision
                     .entry(changes[0].revision)
                     .or_insert_with(|| changes.to_vec());
@@ -161,48 +166,48 @@ impl Record {
         by_revision.into_values().flatten().collect()
     }
 
-    /// Events that were told, each counted as often as it was told.
+    /// Returns the number of events, counted once per delivery.
     pub(crate) fn count(&self) -> u64 {
-        self.told.len() as u64
+        self.event_ids.len() as u64
     }
 
-    pub(crate) fn save(&self, folder: &Path) -> anyhow::Result<()> {
-        write_lines(&folder.join(WATCHERS), &self.watchers)?;
-        write_lines(&folder.join(EVENTS), &self.events)?;
+    pub(crate) fn save(&self, dir: &Path) -> anyhow::Result<()> {
+        write_lines(&dir.join(WATCHERS), &self.watchers)?;
+        write_lines(&dir.join(EVENTS), &self.events)?;
         let lines = self.deliveries.iter().map(|delivery| -> Line {
             (
                 delivery.stream,
                 delivery.watcher,
                 delivery.time,
                 delivery.revision,
-                delivery.said,
-                self.told(delivery).to_vec(),
+                delivery.kind,
+                self.event_ids(delivery).to_vec(),
             )
         });
-        write_lines(&folder.join(DELIVERIES), lines)
+        write_lines(&dir.join(DELIVERIES), lines)
     }
 
-    pub(crate) fn load(folder: &Path) -> anyhow::Result<Record> {
+    pub(crate) fn load(dir: &Path) -> anyhow::Result<Record> {
         let mut record = Record {
-            watchers: read_lines(&folder.join(WATCHERS))?,
-            events: read_lines(&folder.join(EVENTS))?,
+            watchers: read_lines(&dir.join(WATCHERS))?,
+            events: read_lines(&dir.join(EVENTS))?,
             ..Record::default()
         };
-        let lines: Vec<Line> = read_lines(&folder.join(DELIVERIES))?;
-        for (stream, watcher, time, revision, said, told) in lines {
-            let (first, count) = (record.told.len(), told.len());
+        let lines: Vec<Line> = read_lines(&dir.join(DELIVERIES))?;
+        for (stream, watcher, time, revision, kind, event_ids) in lines {
+            let (first, count) = (record.event_ids.len(), event_ids.len());
             let is_known = |number: &u32| (*number as usize) < record.events.len();
             anyhow::ensure!(
-                told.iter().all(is_known),
+                event_ids.iter().all(is_known),
                 "a response refers to an event that is missing"
             );
-            record.told.extend(told);
+            record.event_ids.extend(event_ids);
             record.deliveries.push(Delivery {
                 stream,
                 watcher,
                 time,
                 revision,
-                said,
+                kind,
                 first,
                 count,
             });

@@ -1,4 +1,4 @@
-//! One stream with its watchers: sends requests and records the responses.
+//! One watch stream: sends requests and records the responses.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
@@ -15,59 +15,61 @@ use tokio::sync::mpsc;
 use tonic::transport::Endpoint;
 use tonic::{Response, Status, Streaming};
 
-use super::{Asked, Said, Watcher};
+use super::{ResponseKind, WatchSpec, Watcher};
 use crate::cluster::model::Change;
 use crate::cluster::traffic::change;
 use crate::cluster::world::World;
 
-/// Requests that may wait to be sent. If the server reads none, the next request fails.
-const REQUESTS: usize = 64;
-/// A dead peer ends a stream after this.
+/// Capacity of the request queue. If the server stops reading, further requests fail.
+const MAX_QUEUED_REQUESTS: usize = 64;
+/// The keepalive interval and timeout, which detect a dead peer.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
-/// The server decides how long a response is, so allow a lot.
-const RESPONSE_BYTES: usize = 64 << 20;
+/// Generous, because the server determines the size of a response.
+const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
-/// A watcher that another one is to resume.
+/// Where to resume a watcher.
 #[derive(Clone, Debug)]
-pub(super) struct Rest {
-    /// What the new watcher must ask for.
-    pub(super) asked: Asked,
-    /// The number of the old watcher.
+pub(super) struct ResumePoint {
+    /// The parameters of the new watcher.
+    pub(super) spec: WatchSpec,
+    /// The index of the old watcher.
     pub(super) number: usize,
 }
 
-/// A watcher that lives.
+/// A watcher that has been requested and not canceled.
 #[derive(Clone, Debug)]
-struct Living {
+struct ActiveWatcher {
     number: usize,
-    asked: Asked,
-    /// Everything up to this revision was told; `None` until the server has confirmed the watcher.
-    reached: Option<i64>,
-    in_pieces: bool,
+    spec: WatchSpec,
+    /// All events up to this revision were received. `None` until the server confirms the creation.
+    synced_revision: Option<i64>,
+    in_fragments: bool,
 }
 
-impl Living {
-    fn rest(self) -> Rest {
-        let start = self.reached.map_or(self.asked.start, |reached| reached + 1);
-        Rest {
-            asked: Asked {
-                // A watcher that starts in the future keeps its start.
-                start: start.max(self.asked.start),
-                ..self.asked
+impl ActiveWatcher {
+    fn resume_point(self) -> ResumePoint {
+        let start = self
+            .synced_revision
+            .map_or(self.spec.start, |synced_revision| synced_revision + 1);
+        ResumePoint {
+            spec: WatchSpec {
+                // A watcher on a future revision keeps its start revision.
+                start: start.max(self.spec.start),
+                ..self.spec
             },
             number: self.number,
         }
     }
 }
 
-/// A call that waits for its answer, which may be only headers.
+/// A call that is waiting for its response headers.
 type Call =
     Pin<Box<dyn Future<Output = Result<Response<Streaming<WatchResponse>>, Status>> + Send>>;
 
-/// Some servers send nothing, not even headers, before the first watcher exists, so `next` also waits for the call.
-enum Answers {
-    Called(Call),
-    Coming(Box<Streaming<WatchResponse>>),
+/// Some servers send no headers until the first watcher exists, so `next` also waits for the call.
+enum Responses {
+    Pending(Call),
+    Streaming(Box<Streaming<WatchResponse>>),
 }
 
 pub(super) struct Stream {
@@ -75,17 +77,17 @@ pub(super) struct Stream {
     number: usize,
     node: usize,
     requests: mpsc::Sender<WatchRequest>,
-    answers: Answers,
-    /// Watchers that are not confirmed yet.
-    asked: VecDeque<Living>,
-    /// Confirmed watchers, by the server's id.
-    living: BTreeMap<i64, Living>,
-    /// Watchers that a compaction ended, to be resumed.
-    compacted: Vec<Rest>,
+    responses: Responses,
+    /// Watchers whose creation is not confirmed yet.
+    pending: VecDeque<ActiveWatcher>,
+    /// Confirmed watchers, by watch ID.
+    active: BTreeMap<i64, ActiveWatcher>,
+    /// Watchers that a compaction canceled, to be resumed.
+    compacted: Vec<ResumePoint>,
 }
 
 impl Stream {
-    /// Opens a stream on a connection of its own, with a flow-control window of `window` bytes.
+    /// Opens a stream on a new connection, with a flow-control window of `window` bytes.
     pub(super) async fn open(
         world: &Arc<World>,
         node: usize,
@@ -99,8 +101,8 @@ impl Stream {
             .http2_keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(PING_INTERVAL);
         let channel = endpoint.connect().await?;
-        let mut client = WatchClient::new(channel).max_decoding_message_size(RESPONSE_BYTES);
-        let (requests, queue) = mpsc::channel(REQUESTS);
+        let mut client = WatchClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
+        let (requests, queue) = mpsc::channel(MAX_QUEUED_REQUESTS);
         let queue = futures_util::stream::unfold(queue, async |mut queue| {
             queue.recv().await.map(|request| (request, queue))
         });
@@ -109,181 +111,192 @@ impl Stream {
             number: world.history.lock().watch.open(),
             node,
             requests,
-            answers: Answers::Called(Box::pin(async move { client.watch(queue).await })),
-            asked: VecDeque::new(),
-            living: BTreeMap::new(),
+            responses: Responses::Pending(Box::pin(async move { client.watch(queue).await })),
+            pending: VecDeque::new(),
+            active: BTreeMap::new(),
             compacted: Vec::new(),
         })
     }
 
     pub(super) fn watchers(&self) -> usize {
-        self.asked.len() + self.living.len()
+        self.pending.len() + self.active.len()
     }
 
-    /// Asks for one more watcher.
+    /// Requests a new watcher.
     pub(super) fn watch(
         &mut self,
-        asked: Asked,
+        spec: WatchSpec,
         resumes: Option<usize>,
-        stays: bool,
+        persistent: bool,
     ) -> anyhow::Result<()> {
-        let create = RequestUnion::CreateRequest(asked.request());
+        let create = RequestUnion::CreateRequest(spec.request());
         self.requests.try_send(request(create))?;
         let number = self.world.history.lock().watch.watch(Watcher {
             stream: self.number,
             node: self.node,
-            asked: asked.clone(),
+            spec: spec.clone(),
             resumes,
-            stays,
+            persistent,
             cancelled: None,
         });
-        self.asked.push_back(Living {
+        self.pending.push_back(ActiveWatcher {
             number,
-            asked,
-            reached: None,
-            in_pieces: false,
+            spec,
+            synced_revision: None,
+            in_fragments: false,
         });
         Ok(())
     }
 
-    /// Asks to cancel the `nth` watcher of the stream.
+    /// Requests the cancellation of the stream's `nth` watcher.
     pub(super) fn cancel(&mut self, nth: usize) -> anyhow::Result<()> {
-        let Some((&watch_id, living)) = self.living.iter().nth(nth) else {
+        let Some((&watch_id, active)) = self.active.iter().nth(nth) else {
             return Ok(());
         };
         let now = self.world.now();
-        self.world.history.lock().watch.watchers[living.number].cancelled = Some(now);
+        self.world.history.lock().watch.watchers[active.number].cancelled = Some(now);
         let cancel = RequestUnion::CancelRequest(WatchCancelRequest { watch_id });
         Ok(self.requests.try_send(request(cancel))?)
     }
 
-    /// Asks how far all watchers are.
-    pub(super) fn ask_progress(&self) -> anyhow::Result<()> {
+    /// Requests a progress notification.
+    pub(super) fn request_progress(&self) -> anyhow::Result<()> {
         let progress = RequestUnion::ProgressRequest(WatchProgressRequest {});
         Ok(self.requests.try_send(request(progress))?)
     }
 
-    /// Waits for the next response and records it. May be dropped and called again.
+    /// Waits for the next response and records it. This method is cancel safe.
     pub(super) async fn next(&mut self) -> anyhow::Result<()> {
-        if let Answers::Called(call) = &mut self.answers {
-            let answers = call.await?.into_inner();
-            self.answers = Answers::Coming(Box::new(answers));
+        if let Responses::Pending(call) = &mut self.responses {
+            let responses = call.await?.into_inner();
+            self.responses = Responses::Streaming(Box::new(responses));
         }
-        let Answers::Coming(answers) = &mut self.answers else {
-            bail!("the answered call has no stream");
+        let Responses::Streaming(responses) = &mut self.responses else {
+            bail!("the completed call has no stream");
         };
-        let response = answers.message().await?.context("the stream ended")?;
-        self.take(response)
+        let response = responses.message().await?.context("the stream ended")?;
+        self.handle(response)
     }
 
-    fn take(&mut self, response: WatchResponse) -> anyhow::Result<()> {
+    fn handle(&mut self, response: WatchResponse) -> anyhow::Result<()> {
         let revision = response.header.as_ref().map_or(0, |header| header.revision);
-        let said = match &response {
+        let kind = match &response {
             WatchResponse {
                 created: true,
                 canceled: true,
                 ..
-            } => Said::Refused,
-            WatchResponse { created: true, .. } => Said::Created,
-            WatchResponse { canceled: true, .. } => Said::Cancelled(response.compact_revision),
-            WatchResponse { fragment: true, .. } => Said::Piece,
-            WatchResponse { events, .. } if events.is_empty() => Said::Empty,
-            _ => Said::Events,
+            } => ResponseKind::Rejected,
+            WatchResponse { created: true, .. } => ResponseKind::Created,
+            WatchResponse { canceled: true, .. } => {
+                ResponseKind::Cancelled(response.compact_revision)
+            }
+            WatchResponse { fragment: true, .. } => ResponseKind::Fragment,
+            WatchResponse { events, .. } if events.is_empty() => ResponseKind::Empty,
+            _ => ResponseKind::Events,
         };
-        if let Said::Created | Said::Refused = said {
-            let living = self
-                .asked
+        if let ResponseKind::Created | ResponseKind::Rejected = kind {
+            let active = self
+                .pending
                 .pop_front()
                 .context("the response belongs to no request")?;
-            self.record(Some(living.number), revision, said, Vec::new());
-            if said == Said::Refused {
+            self.record(Some(active.number), revision, kind, Vec::new());
+            if kind == ResponseKind::Rejected {
                 bail!("{}", response.cancel_reason);
             }
-            let start = living.asked.start;
-            let reached = if start > 0 { start - 1 } else { revision };
-            self.living.insert(
+            let start = active.spec.start;
+            let synced_revision = if start > 0 { start - 1 } else { revision };
+            self.active.insert(
                 response.watch_id,
-                Living {
-                    reached: Some(reached),
-                    ..living
+                ActiveWatcher {
+                    synced_revision: Some(synced_revision),
+                    ..active
                 },
             );
             return Ok(());
         }
         let number = self
-            .living
+            .active
             .get(&response.watch_id)
-            .map(|living| living.number);
+            .map(|active| active.number);
         let events: Vec<_> = response.events.into_iter().filter_map(change).collect();
         let last = events.last().map_or(revision, |event| event.revision);
-        self.record(number, revision, said, events);
-        match said {
-            Said::Cancelled(compacted) => {
-                let living = self.living.remove(&response.watch_id);
-                let Some(living) = living.filter(|_| compacted > 0) else {
+        self.record(number, revision, kind, events);
+        match kind {
+            ResponseKind::Cancelled(compacted) => {
+                let active = self.active.remove(&response.watch_id);
+                let Some(active) = active.filter(|_| compacted > 0) else {
                     return Ok(());
                 };
-                let mut rest = living.rest();
-                rest.asked.start = rest.asked.start.max(compacted);
-                self.compacted.push(rest);
+                let mut resume_point = active.resume_point();
+                resume_point.spec.start = resume_point.spec.start.max(compacted);
+                self.compacted.push(resume_point);
             }
-            Said::Piece => {
-                if let Some(living) = self.living.get_mut(&response.watch_id) {
-                    living.in_pieces = true;
+            ResponseKind::Fragment => {
+                if let Some(active) = self.active.get_mut(&response.watch_id) {
+                    active.in_fragments = true;
                 }
             }
-            Said::Empty if response.watch_id == -1 => {
-                self.living
+            ResponseKind::Empty if response.watch_id == -1 => {
+                self.active
                     .values_mut()
-                    .for_each(|living| living.reach(last));
+                    .for_each(|active| active.advance(last));
             }
             _ => {
-                if let Some(living) = self.living.get_mut(&response.watch_id) {
-                    living.in_pieces = false;
-                    living.reach(last);
+                if let Some(active) = self.active.get_mut(&response.watch_id) {
+                    active.in_fragments = false;
+                    active.advance(last);
                 }
             }
         }
         Ok(())
     }
 
-    fn record(&self, watcher: Option<usize>, revision: i64, said: Said, events: Vec<Change>) {
+    fn record(
+        &self,
+        watcher: Option<usize>,
+        revision: i64,
+        kind: ResponseKind,
+        events: Vec<Change>,
+    ) {
         if let Some(last) = events.last() {
-            self.world.heard(last.revision);
+            self.world.observe_revision(last.revision);
         }
         let mut history = self.world.history.lock();
-        // Under the lock, so that the record is in the order of time.
+        // Read the time under the lock, so that the record is sorted by time.
         let time = self.world.now();
         let watch = &mut history.watch;
-        watch.add(self.number, watcher, time, revision, said, events);
+        watch.add(self.number, watcher, time, revision, kind, events);
     }
 
-    /// The revision up to which all watchers were told everything; `None` if one of them is not confirmed yet.
-    pub(super) fn reached(&self) -> Option<i64> {
-        if !self.asked.is_empty() {
+    /// Returns the revision up to which all watchers have received all events, or `None` if one is unconfirmed.
+    pub(super) fn synced_revision(&self) -> Option<i64> {
+        if !self.pending.is_empty() {
             return None;
         }
-        let reached = self.living.values().map(|living| living.reached);
-        reached.min().flatten()
+        let synced_revision = self.active.values().map(|active| active.synced_revision);
+        synced_revision.min().flatten()
     }
 
-    /// Watchers that compaction ended since the last call.
-    pub(super) fn take_compacted(&mut self) -> Vec<Rest> {
+    /// Returns the watchers that a compaction has canceled since the last call.
+    pub(super) fn take_compacted(&mut self) -> Vec<ResumePoint> {
         std::mem::take(&mut self.compacted)
     }
 
-    /// Ends the stream and returns the watchers to resume.
-    pub(super) fn end(self) -> Vec<Rest> {
-        let left = self.asked.into_iter().chain(self.living.into_values());
-        left.map(Living::rest).chain(self.compacted).collect()
+    /// Closes the stream and returns the watchers to resume.
+    pub(super) fn end(self) -> Vec<ResumePoint> {
+        let watchers = self.pending.into_iter().chain(self.active.into_values());
+        watchers
+            .map(ActiveWatcher::resume_point)
+            .chain(self.compacted)
+            .collect()
     }
 }
 
-impl Living {
-    fn reach(&mut self, revision: i64) {
-        // A response counts only when all its pieces have come.
-        if !self.in_pieces {
-            self.reached = self.reached.max(Some(revision));
+impl ActiveWatcher {
+    fn advance(&mut self, revision: i64) {
+        // A response only counts once all its fragments have arrived.
+        if !self.in_fragments {
+            self.synced_revision = self.synced_revision.max(Some(revision));
         }
     }
 }

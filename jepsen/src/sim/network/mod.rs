@@ -1,16 +1,16 @@
-//! A network between simulated members: it delays, loses, doubles, and is cut in one direction or in both.
+//! The simulated network. It delays, drops and duplicates messages, and supports one-way and two-way partitions.
 //!
-//! It replaces gRPC over TCP, and so gives the same guarantees and fails in the same ways:
+//! It replaces gRPC over TCP, and has the same guarantees and failure modes:
 //!
-//! - What goes through one stream arrives in order, each once, or the stream breaks for both sides. Between streams and
-//!   calls there is no order.
-//! - A cut holds messages up. If it ends soon they arrive late, as after retransmissions; a link that is cut, or whose
-//!   peer is silent, for longer than the keep-alive time breaks.
-//! - A call may lose its request or its answer. The caller cannot tell which. Votes and read indexes may be asked
-//!   twice: a duplicate of them must do no harm.
-//! - A member whose process died answers "no such connection" as soon as it is asked; one without power says nothing.
+//! - A stream delivers its messages in order and once, or breaks for both sides. There is no order between different
+//!   streams and calls.
+//! - A cut delays messages. If it heals soon, they arrive late, as after retransmissions. A connection breaks if it is
+//!   cut, or its peer is silent, for longer than the keepalive timeout.
+//! - A call may lose its request or its response, and the caller cannot tell which. Vote and read index requests may be
+//!   duplicated, which must be harmless.
+//! - A machine whose process died resets connections immediately. A machine without power does not respond.
 //!
-//! A call runs in the group of the member that is called: it dies and pauses with that member.
+//! A call runs in the group of the called member, so it is killed and paused with that member.
 
 mod promises;
 
@@ -37,28 +37,28 @@ use rand::RngExt;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 pub use self::promises::{Acknowledged, Promise};
-use self::promises::{Overheard, Promises};
+use self::promises::{Promises, RecordingPeer};
 use super::executor::Shared;
 use super::runtime::joined;
 use super::{Group, SimInstant, SimRng, SimWatch, SimWatchReceiver, SimWatchSender, Simulation};
 
-/// The quality of the way from one member to another.
+/// The quality of a directed link.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Weather {
-    /// How long a message takes, in microseconds.
+pub struct LinkQuality {
+    /// The range of message delays, in microseconds.
     pub delay: Range<u64>,
-    /// How likely it is that a message is lost.
+    /// The probability that a message is lost.
     pub loss: f64,
-    /// How likely it is that a question is sent twice, if it may be.
-    pub doubling: f64,
+    /// The probability that an idempotent request is duplicated.
+    pub duplication: f64,
 }
 
-impl Default for Weather {
+impl Default for LinkQuality {
     fn default() -> Self {
-        Weather {
+        LinkQuality {
             delay: 100..1_000,
             loss: 0.0,
-            doubling: 0.01,
+            duplication: 0.01,
         }
     }
 }
@@ -73,21 +73,21 @@ struct Host {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum HostState {
     Up,
-    /// The process exists, and says nothing.
+    /// The process is paused and does not respond.
     Paused(SimInstant),
-    /// The process is gone; the machine says so.
-    Gone,
-    /// The machine is gone.
-    Dark(SimInstant),
+    /// The process is dead, and the machine resets connections.
+    Killed,
+    /// The machine is off and does not respond.
+    PoweredOff(SimInstant),
 }
 
 #[derive(Default)]
 struct Direction {
-    weather: Weather,
-    /// How many cuts are in force: partitions may overlap.
+    quality: LinkQuality,
+    /// The number of active cuts, since partitions may overlap.
     cuts: u32,
     since: Option<SimInstant>,
-    /// The second in which the last stream of entries was opened, and how many were opened in it.
+    /// The second in which the last append stream was opened, and the number opened in that second.
     streams: (u64, u32),
 }
 
@@ -97,15 +97,15 @@ struct State {
     hosts: BTreeMap<u64, Host>,
 }
 
-/// The state of a way at the moment.
+/// The current state of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Way {
+enum LinkState {
     Open,
     Silent { since: SimInstant },
     Closed,
 }
 
-/// The network. Clones are the same one.
+/// The simulated network. Clones share their state.
 #[derive(Clone)]
 pub struct Network {
     state: Arc<Mutex<State>>,
@@ -122,12 +122,12 @@ impl std::fmt::Debug for Network {
 }
 
 /// How long a call waits for a connection.
-const CONNECT: Duration = Duration::from_millis(500);
-/// A leader that opens more streams to one member within a second tries again without a pause.
-const MOST_STREAMS: u32 = 300;
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+/// A leader that opens more streams to one member per second is retrying without backoff.
+const MAX_STREAMS_PER_SECOND: u32 = 300;
 
 impl Network {
-    /// A network without members, on which a link breaks after `keep_alive` of silence.
+    /// Creates an empty network whose connections break after `keep_alive` of silence.
     #[must_use]
     pub fn new(rng: SimRng, keep_alive: Duration) -> Network {
         Network {
@@ -143,27 +143,27 @@ impl Network {
         }
     }
 
-    /// What a member told others that it has on its disk.
+    /// Returns what a member has acknowledged to others as durable.
     #[must_use]
     pub fn promise(&self, member: u64) -> Promise {
-        self.promises.of(member)
+        self.promises.get(member)
     }
 
-    /// How many snapshots members have installed.
+    /// Returns the number of snapshots that members have installed.
     #[must_use]
     pub fn snapshots_installed(&self) -> u64 {
         self.snapshots.load(Ordering::Relaxed)
     }
 
-    /// A member's way to the others, for one of its lives.
+    /// Creates the transport for one incarnation of a member.
     #[must_use]
     pub fn transport(&self, from: u64, greeter: Arc<Greeter>) -> Arc<dyn Transport> {
-        Arc::new(Port {
+        Arc::new(SimTransport {
             network: self.clone(),
             from,
-            acquainted: Arc::new(Acquainted {
+            handshakes: Arc::new(Handshakes {
                 greeter,
-                lives: Mutex::default(),
+                incarnations: Mutex::default(),
             }),
         })
     }
@@ -176,7 +176,7 @@ impl Network {
         });
     }
 
-    /// A member starts, and will answer from `inbound` in its group.
+    /// Registers a started member, which serves requests from `inbound` in its group.
     pub fn up(&self, member: u64, group: Group, inbound: Arc<Inbound>) {
         let state = HostState::Up;
         self.change(|network| {
@@ -189,22 +189,22 @@ impl Network {
         });
     }
 
-    /// A member is killed; its machine stays on or goes off.
-    pub fn down(&self, member: u64, is_dark: bool, now: SimInstant) {
-        let state = if is_dark {
-            HostState::Dark(now)
+    /// Marks a member as killed, with its machine either on or powered off.
+    pub fn down(&self, member: u64, is_powered_off: bool, now: SimInstant) {
+        let state = if is_powered_off {
+            HostState::PoweredOff(now)
         } else {
-            HostState::Gone
+            HostState::Killed
         };
         self.set_host(member, state);
     }
 
-    /// A member stops running, and goes on later.
+    /// Marks a member as paused.
     pub fn pause(&self, member: u64, now: SimInstant) {
         self.set_host(member, HostState::Paused(now));
     }
 
-    /// A paused member goes on.
+    /// Marks a paused member as running.
     pub fn resume(&self, member: u64) {
         self.set_host(member, HostState::Up);
     }
@@ -217,7 +217,7 @@ impl Network {
         });
     }
 
-    /// Cuts the way from one member to another. Each cut is to be healed once.
+    /// Cuts the link from one member to another. Each cut must be healed once.
     pub fn cut(&self, from: u64, to: u64, now: SimInstant) {
         self.change(|network| {
             let direction = network.directions.entry((from, to)).or_default();
@@ -226,7 +226,7 @@ impl Network {
         });
     }
 
-    /// Takes one cut back.
+    /// Heals one cut.
     pub fn heal(&self, from: u64, to: u64) {
         self.change(|network| {
             let direction = network.directions.entry((from, to)).or_default();
@@ -237,45 +237,49 @@ impl Network {
         });
     }
 
-    /// Changes the quality of a way.
-    pub fn set_weather(&self, from: u64, to: u64, weather: Weather) {
+    /// Sets the quality of a link.
+    pub fn set_quality(&self, from: u64, to: u64, quality: LinkQuality) {
         self.change(|network| {
-            network.directions.entry((from, to)).or_default().weather = weather;
+            network.directions.entry((from, to)).or_default().quality = quality;
         });
     }
 
-    /// When a message sent now arrives; none if it is lost.
-    fn draw(&self, from: u64, to: u64) -> Option<SimInstant> {
+    /// Draws the arrival time of a message sent now. Returns `None` if it is lost.
+    fn draw_arrival(&self, from: u64, to: u64) -> Option<SimInstant> {
         let now = SimInstant::now();
         let mut state = self.state.lock();
         let State {
             rng, directions, ..
         } = &mut *state;
-        let weather = &directions.entry((from, to)).or_default().weather;
-        let micros = rng.random_range(weather.delay.clone());
-        let is_lost = rng.random_bool(weather.loss);
+        let quality = &directions.entry((from, to)).or_default().quality;
+        let micros = rng.random_range(quality.delay.clone());
+        let is_lost = rng.random_bool(quality.loss);
         (!is_lost).then_some(now + Duration::from_micros(micros))
     }
 
-    /// Counts a new stream. A panic of a member's task fails the run.
+    /// Counts a new stream, and panics above the limit, which fails the run.
     fn count_stream(&self, from: u64, to: u64) {
         let now = SimInstant::now().since_epoch().as_secs();
         let mut state = self.state.lock();
         let (second, count) = &mut state.directions.entry((from, to)).or_default().streams;
         (*second, *count) = (now, if *second == now { *count + 1 } else { 1 });
         assert!(
-            *count <= MOST_STREAMS,
-            "member {from:x} opens streams to {to:x} without a pause"
+            *count <= MAX_STREAMS_PER_SECOND,
+            "member {from:x} opens streams to {to:x} without backoff"
         );
     }
 
-    fn is_doubled(&self, from: u64, to: u64) -> bool {
+    fn is_duplicated(&self, from: u64, to: u64) -> bool {
         let mut state = self.state.lock();
         let State {
             rng, directions, ..
         } = &mut *state;
-        let doubling = directions.entry((from, to)).or_default().weather.doubling;
-        rng.random_bool(doubling)
+        let duplication = directions
+            .entry((from, to))
+            .or_default()
+            .quality
+            .duplication;
+        rng.random_bool(duplication)
     }
 
     fn random(&self, range: Range<u64>) -> u64 {
@@ -283,31 +287,32 @@ impl Network {
     }
 }
 
-/// The two ends of a call: a member, and one life of another.
+/// A connection between a member and one incarnation of another.
 #[derive(Clone)]
-struct Ends {
+struct Connection {
     network: Network,
     from: u64,
     to: u64,
-    life: Group,
+    incarnation: Group,
 }
 
-impl Ends {
-    fn back(&self) -> Ends {
-        Ends {
+impl Connection {
+    fn reverse(&self) -> Connection {
+        Connection {
             network: self.network.clone(),
             from: self.to,
             to: self.from,
-            life: self.life,
+            incarnation: self.incarnation,
         }
     }
 
-    /// The member that was called, if it answers. It is found by its life, which cannot end while this runs.
-    fn overheard(&self, inbound: &Inbound) -> Option<Arc<dyn Peer>> {
+    /// Returns the called member, if it is serving. It is identified by its incarnation, which cannot end during this
+    /// call.
+    fn callee(&self, inbound: &Inbound) -> Option<Arc<dyn Peer>> {
         let member = {
             let state = self.network.state.lock();
-            let mut ends = [self.from, self.to].into_iter();
-            ends.find(|member| state.hosts[member].group == self.life)?
+            let mut connection = [self.from, self.to].into_iter();
+            connection.find(|member| state.hosts[member].group == self.incarnation)?
         };
         let caller = if member == self.to {
             self.from
@@ -315,7 +320,7 @@ impl Ends {
             self.to
         };
         let local = inbound.local(caller)?;
-        Some(Arc::new(Overheard {
+        Some(Arc::new(RecordingPeer {
             member,
             local,
             promises: self.network.promises.clone(),
@@ -323,8 +328,8 @@ impl Ends {
         }))
     }
 
-    /// Whether anything is heard from the other end.
-    fn way(&self) -> Way {
+    /// Returns whether the other end is reachable.
+    fn link_state(&self) -> LinkState {
         let state = self.network.state.lock();
         let cut = |from, to| {
             let direction: Option<&Direction> = state.directions.get(&(from, to));
@@ -332,32 +337,32 @@ impl Ends {
         };
         let silent = [cut(self.from, self.to), cut(self.to, self.from)];
         let mut since = silent.into_iter().flatten().min();
-        // Both ends must be there, whichever of them was called.
+        // Both ends must be up, regardless of which one was called.
         for member in [self.from, self.to] {
             let Some(host) = state.hosts.get(&member) else {
-                return Way::Closed;
+                return LinkState::Closed;
             };
             match host.state {
                 HostState::Up => {}
-                HostState::Paused(at) | HostState::Dark(at) => {
+                HostState::Paused(at) | HostState::PoweredOff(at) => {
                     since = Some(since.map_or(at, |since| since.min(at)));
                 }
-                HostState::Gone if since.is_none() => return Way::Closed,
-                HostState::Gone => {}
+                HostState::Killed if since.is_none() => return LinkState::Closed,
+                HostState::Killed => {}
             }
         }
         let is_same = [self.from, self.to]
             .iter()
-            .any(|member| state.hosts[member].group == self.life);
+            .any(|member| state.hosts[member].group == self.incarnation);
         match since {
-            Some(since) => Way::Silent { since },
-            // A machine that came back knows nothing of the connection.
-            None if !is_same => Way::Closed,
-            None => Way::Open,
+            Some(since) => LinkState::Silent { since },
+            // A restarted machine does not know the connection.
+            None if !is_same => LinkState::Closed,
+            None => LinkState::Open,
         }
     }
 
-    /// Whether what was sent this way can arrive.
+    /// Returns whether this direction is cut.
     fn is_cut(&self) -> bool {
         let state = self.network.state.lock();
         let direction = state.directions.get(&(self.from, self.to));
@@ -368,30 +373,30 @@ impl Ends {
         self.network.changes.subscribe()
     }
 
-    /// Ends when the other end can be heard.
+    /// Waits until the other end is reachable.
     async fn open(&self) {
         let mut changes = self.changes();
-        while self.way() != Way::Open {
+        while self.link_state() != LinkState::Open {
             changes.changed().await.ok();
         }
     }
 
-    /// Ends when this end considers the connection broken.
+    /// Waits until this end considers the connection broken.
     async fn broken(&self) {
         loop {
             let mut changes = self.changes();
-            match self.way() {
-                Way::Open => {
+            match self.link_state() {
+                LinkState::Open => {
                     changes.changed().await.ok();
                 }
-                Way::Silent { since } => {
+                LinkState::Silent { since } => {
                     let until = since + self.network.keep_alive;
                     if SimInstant::now() >= until {
                         return;
                     }
                     Simulation::timeout_at(until, changes.changed()).await.ok();
                 }
-                Way::Closed => {
+                LinkState::Closed => {
                     let micros = self.network.random(50..1_000);
                     return Simulation::sleep(Duration::from_micros(micros)).await;
                 }
@@ -399,7 +404,7 @@ impl Ends {
         }
     }
 
-    /// Ends when a message that arrives at this time gets through; false if the connection breaks before.
+    /// Waits until a message that is due at `at` is delivered. Returns false if the connection breaks first.
     async fn arrival(&self, at: SimInstant) -> bool {
         Simulation::sleep_until(at).await;
         loop {
@@ -415,7 +420,7 @@ impl Ends {
         }
     }
 
-    /// The output of `wanted`, or `None` if the connection breaks before.
+    /// Returns the output of `wanted`, or `None` if the connection breaks first.
     async fn unless_broken<T>(&self, wanted: impl Future<Output = T>) -> Option<T> {
         let wanted = std::pin::pin!(wanted);
         let broken = std::pin::pin!(self.broken());
@@ -426,8 +431,8 @@ impl Ends {
     }
 }
 
-/// Runs something in the member that is called.
-fn spawn_there(group: Group, future: impl Future<Output = ()> + Send + 'static) {
+/// Spawns a task in the called member.
+fn spawn_in_callee(group: Group, future: impl Future<Output = ()> + Send + 'static) {
     let shared = Shared::current();
     let (handle, task) = joined(future, Arc::downgrade(&shared));
     drop(handle);
@@ -438,26 +443,26 @@ fn broken() -> LinkError {
     LinkError::Broken("the connection broke (simulated)".to_owned())
 }
 
-struct Port {
+struct SimTransport {
     network: Network,
     from: u64,
-    acquainted: Arc<Acquainted>,
+    handshakes: Arc<Handshakes>,
 }
 
-/// The members that a member has greeted, which is the first thing on a connection.
-struct Acquainted {
+/// Tracks the handshakes of a member, which precede all other requests on a connection.
+struct Handshakes {
     greeter: Arc<Greeter>,
-    /// The life of each member when it was greeted.
-    lives: Mutex<BTreeMap<u64, Group>>,
+    /// The incarnation of each peer at its last handshake.
+    incarnations: Mutex<BTreeMap<u64, Group>>,
 }
 
-impl Transport for Port {
+impl Transport for SimTransport {
     fn link(&self, to: u64, _: &'static str) -> Arc<dyn Peer> {
         Arc::new(Link {
             network: self.network.clone(),
             from: self.from,
             to,
-            acquainted: Arc::clone(&self.acquainted),
+            handshakes: Arc::clone(&self.handshakes),
         })
     }
 
@@ -471,15 +476,18 @@ struct Link {
     network: Network,
     from: u64,
     to: u64,
-    acquainted: Arc<Acquainted>,
+    handshakes: Arc<Handshakes>,
 }
 
 impl Link {
-    /// The connection, after a greeting.
-    async fn connect(&self) -> Result<(Ends, Arc<Inbound>), LinkError> {
-        let (ends, inbound) = self.reach().await?;
-        let Acquainted { greeter, lives } = &*self.acquainted;
-        if lives.lock().get(&self.to) != Some(&ends.life) {
+    /// Connects, and performs the handshake if necessary.
+    async fn connect(&self) -> Result<(Connection, Arc<Inbound>), LinkError> {
+        let (connection, inbound) = self.reach().await?;
+        let Handshakes {
+            greeter,
+            incarnations,
+        } = &*self.handshakes;
+        if incarnations.lock().get(&self.to) != Some(&connection.incarnation) {
             let greeting = greeter.greet(self.to)?;
             let reply = match self.hello(greeting.request()).await {
                 Err(error @ LinkError::Removed(_)) => {
@@ -489,14 +497,14 @@ impl Link {
                 reply => reply?,
             };
             greeter.answered(greeting, reply).await?;
-            lives.lock().insert(self.to, ends.life);
+            incarnations.lock().insert(self.to, connection.incarnation);
         }
-        Ok((ends, inbound))
+        Ok((connection, inbound))
     }
 
-    /// Finds the other member, as far as this end knows. Sends nothing.
-    async fn reach(&self) -> Result<(Ends, Arc<Inbound>), LinkError> {
-        let until = SimInstant::now() + CONNECT;
+    /// Waits until this end considers the other member reachable. Sends no message.
+    async fn reach(&self) -> Result<(Connection, Arc<Inbound>), LinkError> {
+        let until = SimInstant::now() + CONNECT_TIMEOUT;
         loop {
             let mut changes = self.network.changes.subscribe();
             let found = {
@@ -504,21 +512,23 @@ impl Link {
                 let host = state.hosts.get(&self.to);
                 host.map(|host| (host.group, Arc::clone(&host.inbound)))
             };
-            if let Some((life, inbound)) = found {
-                let ends = Ends {
+            if let Some((incarnation, inbound)) = found {
+                let connection = Connection {
                     network: self.network.clone(),
                     from: self.from,
                     to: self.to,
-                    life,
+                    incarnation,
                 };
-                let is_up = match ends.way() {
-                    Way::Open => true,
-                    // The connection from before the silence is not known to be broken yet.
-                    Way::Silent { since } => SimInstant::now() < since + self.network.keep_alive,
-                    Way::Closed => false,
+                let is_up = match connection.link_state() {
+                    LinkState::Open => true,
+                    // The connection from before the silence has not timed out yet.
+                    LinkState::Silent { since } => {
+                        SimInstant::now() < since + self.network.keep_alive
+                    }
+                    LinkState::Closed => false,
                 };
                 if is_up {
-                    return Ok((ends, inbound));
+                    return Ok((connection, inbound));
                 }
             }
             let changed = Simulation::timeout_at(until, changes.changed()).await;
@@ -528,27 +538,12 @@ impl Link {
         }
     }
 
-    /// One question and its answer.
-    fn ask<Q, A, F>(&self, question: Q, may_double: bool, put: F) -> BoxFuture<Result<A, LinkError>>
-    where
-        Q: Clone + Send + 'static,
-        A: Send + 'static,
-        F: Fn(Arc<dyn Peer>, Q) -> BoxFuture<Result<A, LinkError>> + Send + Sync + 'static,
-    {
-        let link = self.clone();
-        Box::pin(async move {
-            let connected = link.connect().await?;
-            link.ask_on(connected, question, may_double, put).await
-        })
-    }
-
-    /// Like `ask`, on a connection that exists.
-    fn ask_on<Q, A, F>(
+    /// Performs a unary call.
+    fn unary<Q, A, F>(
         &self,
-        (ends, inbound): (Ends, Arc<Inbound>),
-        question: Q,
-        may_double: bool,
-        put: F,
+        request: Q,
+        may_duplicate: bool,
+        handler: F,
     ) -> BoxFuture<Result<A, LinkError>>
     where
         Q: Clone + Send + 'static,
@@ -557,37 +552,66 @@ impl Link {
     {
         let link = self.clone();
         Box::pin(async move {
-            let is_doubled = may_double && link.network.is_doubled(link.from, link.to);
-            let put = Arc::new(put);
-            let (sender, mut answers) = unbounded_channel();
-            for _ in 0..1 + u8::from(is_doubled) {
-                let Some(arrival) = link.network.draw(link.from, link.to) else {
+            let connected = link.connect().await?;
+            link.unary_on(connected, request, may_duplicate, handler)
+                .await
+        })
+    }
+
+    /// Like `unary`, on an existing connection.
+    fn unary_on<Q, A, F>(
+        &self,
+        (connection, inbound): (Connection, Arc<Inbound>),
+        request: Q,
+        may_duplicate: bool,
+        handler: F,
+    ) -> BoxFuture<Result<A, LinkError>>
+    where
+        Q: Clone + Send + 'static,
+        A: Send + 'static,
+        F: Fn(Arc<dyn Peer>, Q) -> BoxFuture<Result<A, LinkError>> + Send + Sync + 'static,
+    {
+        let link = self.clone();
+        Box::pin(async move {
+            let is_duplicated = may_duplicate && link.network.is_duplicated(link.from, link.to);
+            let handler = Arc::new(handler);
+            let (sender, mut responses) = unbounded_channel();
+            for _ in 0..1 + u8::from(is_duplicated) {
+                let Some(arrival) = link.network.draw_arrival(link.from, link.to) else {
                     continue;
                 };
-                let (ends, inbound) = (ends.clone(), Arc::clone(&inbound));
-                let (question, put, sender) = (question.clone(), Arc::clone(&put), sender.clone());
-                spawn_there(ends.life, async move {
-                    if !ends.arrival(arrival).await {
+                let (connection, inbound) = (connection.clone(), Arc::clone(&inbound));
+                let (request, handler, sender) =
+                    (request.clone(), Arc::clone(&handler), sender.clone());
+                spawn_in_callee(connection.incarnation, async move {
+                    if !connection.arrival(arrival).await {
                         return;
                     }
-                    let answer = match ends.overheard(&inbound) {
-                        Some(local) => put(local, question).await,
+                    let response = match connection.callee(&inbound) {
+                        Some(local) => handler(local, request).await,
                         None => Err(starting()),
                     };
-                    if let Some(arrival) = ends.network.draw(ends.to, ends.from) {
-                        sender.send((arrival, over_the_wire(answer))).ok();
+                    if let Some(arrival) = connection
+                        .network
+                        .draw_arrival(connection.to, connection.from)
+                    {
+                        sender.send((arrival, over_the_wire(response))).ok();
                     }
                 });
             }
             drop(sender);
-            let answered = ends.unless_broken(async {
-                let (arrival, answer) = answers.recv().await?;
-                ends.back().arrival(arrival).await.then_some(answer)
+            let call = connection.unless_broken(async {
+                let (arrival, response) = responses.recv().await?;
+                connection
+                    .reverse()
+                    .arrival(arrival)
+                    .await
+                    .then_some(response)
             });
-            match answered.await.flatten() {
-                Some(answer) => answer,
+            match call.await.flatten() {
+                Some(response) => response,
                 None => {
-                    // The question or the answer was lost: it takes time to notice that.
+                    // The request or the response was lost, which takes time to detect.
                     let longest = u64::try_from(link.network.keep_alive.as_micros());
                     let micros = link.network.random(0..longest.unwrap_or(u64::MAX));
                     Simulation::sleep(Duration::from_micros(micros)).await;
@@ -597,7 +621,7 @@ impl Link {
         })
     }
 
-    /// A stream of questions and one of answers.
+    /// Opens a bidirectional stream.
     fn open<Q, A, F>(
         &self,
         requests: Requests<Q>,
@@ -612,69 +636,69 @@ impl Link {
     {
         let link = self.clone();
         Box::pin(async move {
-            let (ends, inbound) = link.connect().await?;
+            let (connection, inbound) = link.connect().await?;
             let (request_sender, request_receiver) = unbounded_channel();
-            let (answer_sender, answer_receiver) = unbounded_channel();
+            let (response_sender, response_receiver) = unbounded_channel();
             let (stop, stopped) = AbortHandle::new_pair();
-            let sending = send_all(ends.clone(), requests, request_sender);
+            let sending = send_requests(connection.clone(), requests, request_sender);
             drop(Simulation::spawn(Abortable::new(sending, stopped)));
-            let guard = Guard(stop);
+            let guard = AbortOnDrop(stop);
 
             let (breaks, broken_off) = AbortHandle::new_pair();
-            let arriving = arriving(ends.clone(), request_receiver, breaks);
-            let back = ends.back();
-            let opening = link.network.draw(link.from, link.to);
+            let incoming = incoming(connection.clone(), request_receiver, breaks);
+            let reverse = connection.reverse();
+            let opening = link.network.draw_arrival(link.from, link.to);
             let serving = async move {
                 let Some(opening) = opening else { return };
-                if !back.back().arrival(opening).await {
+                if !reverse.reverse().arrival(opening).await {
                     return;
                 }
-                let opened = match back.overheard(&inbound) {
-                    Some(local) => open(local, arriving).await,
+                let opened = match reverse.callee(&inbound) {
+                    Some(local) => open(local, incoming).await,
                     None => Err(starting()),
                 };
-                answer_all(back, opened, answer_sender).await;
+                send_responses(reverse, opened, response_sender).await;
             };
-            // Nothing is answered on a connection that broke.
+            // No responses are sent on a broken connection.
             let serving = Abortable::new(serving, broken_off);
-            spawn_there(ends.life, async move {
+            spawn_in_callee(connection.incarnation, async move {
                 serving.await.ok();
             });
 
-            let mut answers = Arriving {
-                ends: ends.back(),
-                receiver: answer_receiver,
+            let mut responses = Incoming {
+                connection: connection.reverse(),
+                receiver: response_receiver,
             };
-            match answers.next().await {
-                Some(Answer::Opened) => {}
-                Some(Answer::Failed(error)) => return Err(error),
-                Some(Answer::Ended | Answer::Item(_)) | None => return Err(broken()),
+            match responses.next().await {
+                Some(Frame::Opened) => {}
+                Some(Frame::Failed(error)) => return Err(error),
+                Some(Frame::Ended | Frame::Item(_)) | None => return Err(broken()),
             }
-            let answers = stream::unfold(Some((answers, guard)), |state| async move {
-                let (mut answers, guard) = state?;
-                match answers.next().await {
-                    Some(Answer::Item(item)) => Some((Ok(item), Some((answers, guard)))),
-                    Some(Answer::Failed(error)) => Some((Err(error), None)),
-                    Some(Answer::Ended) => None,
-                    Some(Answer::Opened) | None => Some((Err(broken()), None)),
+            let responses = stream::unfold(Some((responses, guard)), |state| async move {
+                let (mut responses, guard) = state?;
+                match responses.next().await {
+                    Some(Frame::Item(item)) => Some((Ok(item), Some((responses, guard)))),
+                    Some(Frame::Failed(error)) => Some((Err(error), None)),
+                    Some(Frame::Ended) => None,
+                    Some(Frame::Opened) | None => Some((Err(broken()), None)),
                 }
             });
-            Ok(Box::pin(answers) as Answers<A>)
+            Ok(Box::pin(responses) as Answers<A>)
         })
     }
 }
 
 /// Aborts a task when dropped.
-struct Guard(AbortHandle);
+struct AbortOnDrop(AbortHandle);
 
-impl Drop for Guard {
+impl Drop for AbortOnDrop {
     fn drop(&mut self) {
         self.0.abort();
     }
 }
 
-/// What a server says on a stream.
-enum Answer<T> {
+/// A message from the server on a stream.
+enum Frame<T> {
     Opened,
     Item(T),
     Failed(LinkError),
@@ -685,9 +709,9 @@ fn starting() -> LinkError {
     LinkError::Refused("the member is starting".to_owned())
 }
 
-/// The error as the caller sees it.
-fn over_the_wire<T>(answer: Result<T, LinkError>) -> Result<T, LinkError> {
-    answer.map_err(|error| match error {
+/// Converts an error to the form that the caller receives.
+fn over_the_wire<T>(response: Result<T, LinkError>) -> Result<T, LinkError> {
+    response.map_err(|error| match error {
         LinkError::Refused(reason) => LinkError::Refused(reason),
         LinkError::Removed(by) => LinkError::Removed(by),
         other => LinkError::Broken(other.to_string()),
@@ -697,99 +721,124 @@ fn over_the_wire<T>(answer: Result<T, LinkError>) -> Result<T, LinkError> {
 /// A message of a stream with its arrival time; `None` if it is lost, which breaks the stream.
 type Sent<T> = Option<(SimInstant, T)>;
 
-/// Sends in order. False if the message is lost or the other end is gone.
-fn send<T>(ends: &Ends, last: &mut SimInstant, sender: &UnboundedSender<Sent<T>>, item: T) -> bool {
-    let sent = ends.network.draw(ends.from, ends.to).map(|arrival| {
-        *last = arrival.max(*last);
-        (*last, item)
-    });
+/// Sends a message in order. Returns false if it is lost or the receiver is gone.
+fn send<T>(
+    connection: &Connection,
+    last: &mut SimInstant,
+    sender: &UnboundedSender<Sent<T>>,
+    item: T,
+) -> bool {
+    let sent = connection
+        .network
+        .draw_arrival(connection.from, connection.to)
+        .map(|arrival| {
+            *last = arrival.max(*last);
+            (*last, item)
+        });
     let is_lost = sent.is_none();
     sender.send(sent).is_ok() && !is_lost
 }
 
-async fn send_all<T>(ends: Ends, mut requests: Requests<T>, sender: UnboundedSender<Sent<T>>) {
+async fn send_requests<T>(
+    connection: Connection,
+    mut requests: Requests<T>,
+    sender: UnboundedSender<Sent<T>>,
+) {
     let mut last = SimInstant::now();
     while let Some(request) = requests.next().await {
-        if !send(&ends, &mut last, &sender, request) {
+        if !send(&connection, &mut last, &sender, request) {
             return;
         }
     }
 }
 
-async fn answer_all<T: Send + 'static>(
-    ends: Ends,
+async fn send_responses<T: Send + 'static>(
+    connection: Connection,
     opened: Result<Answers<T>, LinkError>,
-    sender: UnboundedSender<Sent<Answer<T>>>,
+    sender: UnboundedSender<Sent<Frame<T>>>,
 ) {
     let mut last = SimInstant::now();
-    let mut answers = match opened {
-        Ok(answers) => answers,
+    let mut responses = match opened {
+        Ok(responses) => responses,
         Err(error) => {
             let Err(error) = over_the_wire::<()>(Err(error)) else {
                 return;
             };
-            send(&ends, &mut last, &sender, Answer::Failed(error));
+            send(&connection, &mut last, &sender, Frame::Failed(error));
             return;
         }
     };
-    if !send(&ends, &mut last, &sender, Answer::Opened) {
+    if !send(&connection, &mut last, &sender, Frame::Opened) {
         return;
     }
-    while let Some(answer) = ends.unless_broken(answers.next()).await {
-        let answer = match answer.map(over_the_wire) {
-            Some(Ok(item)) => Answer::Item(item),
-            Some(Err(error)) => Answer::Failed(error),
-            None => Answer::Ended,
+    while let Some(response) = connection.unless_broken(responses.next()).await {
+        let response = match response.map(over_the_wire) {
+            Some(Ok(item)) => Frame::Item(item),
+            Some(Err(error)) => Frame::Failed(error),
+            None => Frame::Ended,
         };
-        let is_last = !matches!(answer, Answer::Item(_));
-        if !send(&ends, &mut last, &sender, answer) || is_last {
+        let is_last = !matches!(response, Frame::Item(_));
+        if !send(&connection, &mut last, &sender, response) || is_last {
             return;
         }
     }
 }
 
-/// The end of a stream that receives.
-struct Arriving<T> {
-    ends: Ends,
+/// The receiving end of a stream.
+struct Incoming<T> {
+    connection: Connection,
     receiver: UnboundedReceiver<Sent<T>>,
 }
 
-impl<T> Arriving<T> {
-    /// The next message; none when the sender is gone or the connection broke.
+impl<T> Incoming<T> {
+    /// Returns the next message, or `None` if the sender is gone or the connection broke.
     async fn next(&mut self) -> Option<T> {
-        let Self { ends, receiver } = self;
-        let Some(sent) = ends.unless_broken(receiver.recv()).await? else {
-            // A machine without power cannot say that its stream has ended.
-            ends.unless_broken(ends.open()).await;
+        let Self {
+            connection,
+            receiver,
+        } = self;
+        let Some(sent) = connection.unless_broken(receiver.recv()).await? else {
+            // A machine without power cannot signal the end of its stream.
+            connection.unless_broken(connection.open()).await;
             return None;
         };
         let (arrival, item) = sent?;
-        ends.arrival(arrival).await.then_some(item)
+        connection.arrival(arrival).await.then_some(item)
     }
 }
 
-/// The requests of a stream as they arrive. If the stream breaks, its answers end, too.
-fn arriving<T: Send + 'static>(
-    ends: Ends,
+/// Returns the incoming requests of a stream. If the stream breaks, its responses are aborted too.
+fn incoming<T: Send + 'static>(
+    connection: Connection,
     receiver: UnboundedReceiver<Sent<T>>,
     breaks: AbortHandle,
 ) -> Requests<T> {
-    let arriving = Arriving { ends, receiver };
+    let incoming = Incoming {
+        connection,
+        receiver,
+    };
     Box::pin(stream::unfold(
-        (arriving, breaks),
-        |(mut arriving, breaks)| async move {
-            let Arriving { ends, receiver } = &mut arriving;
-            let item = match ends.unless_broken(receiver.recv()).await {
-                // The sender has sent all it will, if it can still say so.
-                Some(None) if ends.unless_broken(ends.open()).await.is_some() => return None,
-                Some(Some(Some((arrival, item)))) => ends.arrival(arrival).await.then_some(item),
+        (incoming, breaks),
+        |(mut incoming, breaks)| async move {
+            let Incoming {
+                connection,
+                receiver,
+            } = &mut incoming;
+            let item = match connection.unless_broken(receiver.recv()).await {
+                // The sender has finished, provided that it can still signal that.
+                Some(None) if connection.unless_broken(connection.open()).await.is_some() => {
+                    return None;
+                }
+                Some(Some(Some((arrival, item)))) => {
+                    connection.arrival(arrival).await.then_some(item)
+                }
                 Some(Some(None) | None) | None => None,
             };
             let Some(item) = item else {
                 breaks.abort();
                 return None;
             };
-            Some((item, (arriving, breaks)))
+            Some((item, (incoming, breaks)))
         },
     ))
 }
@@ -799,10 +848,10 @@ impl Peer for Link {
         let link = self.clone();
         Box::pin(async move {
             let reached = link.reach().await?;
-            let answered = link.ask_on(reached, request, true, |local, request| {
+            let call = link.unary_on(reached, request, true, |local, request| {
                 local.hello(request)
             });
-            answered.await
+            call.await
         })
     }
 
@@ -815,14 +864,14 @@ impl Peer for Link {
     }
 
     fn vote(&self, request: VoteRequest) -> BoxFuture<Result<VoteReply, LinkError>> {
-        self.ask(request, true, |local, request| local.vote(request))
+        self.unary(request, true, |local, request| local.vote(request))
     }
 
     fn transfer_leader(
         &self,
         request: TransferLeaderRequest,
     ) -> BoxFuture<Result<TransferLeaderReply, LinkError>> {
-        self.ask(request, false, |local, request| {
+        self.unary(request, false, |local, request| {
             local.transfer_leader(request)
         })
     }
@@ -831,15 +880,15 @@ impl Peer for Link {
         &self,
         request: ReadIndexRequest,
     ) -> BoxFuture<Result<ReadIndexReply, LinkError>> {
-        self.ask(request, true, |local, request| local.read_index(request))
+        self.unary(request, true, |local, request| local.read_index(request))
     }
 
     fn hash(&self, request: HashRequest) -> BoxFuture<Result<HashReply, LinkError>> {
-        self.ask(request, true, |local, request| local.hash(request))
+        self.unary(request, true, |local, request| local.hash(request))
     }
 
     fn leases(&self, request: LeasesRequest) -> BoxFuture<Result<LeasesReply, LinkError>> {
-        self.ask(request, true, |local, request| local.leases(request))
+        self.unary(request, true, |local, request| local.leases(request))
     }
 
     fn forward(

@@ -1,4 +1,4 @@
-//! What members told each other that they have on disk, recorded as it leaves them.
+//! Records the votes and entries that members acknowledge, which must survive a crash.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,21 +16,21 @@ use holdfast_proto::peer::{
 use holdfast_store::transport::{Answers, LinkError, Peer, Requests};
 use parking_lot::Mutex;
 
-/// What a member may not forget.
+/// What a member has acknowledged, and must therefore have persisted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Promise {
-    /// The newest term in which it voted, and for whom.
+    /// The highest term in which it granted a vote, and the candidate.
     pub vote: Option<(u64, u64)>,
     /// The last entry that it acknowledged.
     pub entry: Option<Acknowledged>,
 }
 
-/// An entry that a member said it has.
+/// An entry that a member has acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Acknowledged {
-    /// The term of the leader that was told so. Only a later leader may have the entry removed.
+    /// The term of the leader that received the acknowledgement. Only a later leader may truncate the entry.
     pub leader_term: u64,
-    /// The entry's place.
+    /// The entry's index.
     pub index: u64,
     /// The entry's term.
     pub term: u64,
@@ -41,7 +41,7 @@ pub struct Acknowledged {
 pub(super) struct Promises(Arc<Mutex<BTreeMap<u64, Promise>>>);
 
 impl Promises {
-    pub(super) fn of(&self, member: u64) -> Promise {
+    pub(super) fn get(&self, member: u64) -> Promise {
         self.0.lock().get(&member).copied().unwrap_or_default()
     }
 
@@ -60,8 +60,8 @@ impl Promises {
     }
 }
 
-/// A member as others reach it. Its promises are recorded.
-pub(super) struct Overheard {
+/// Wraps a member's peer service, and records its promises.
+pub(super) struct RecordingPeer {
     pub(super) member: u64,
     pub(super) local: Arc<dyn Peer>,
     pub(super) promises: Promises,
@@ -69,7 +69,7 @@ pub(super) struct Overheard {
     pub(super) snapshots: Arc<AtomicU64>,
 }
 
-impl Peer for Overheard {
+impl Peer for RecordingPeer {
     fn hello(&self, request: HelloRequest) -> BoxFuture<Result<HelloReply, LinkError>> {
         self.local.hello(request)
     }
@@ -80,17 +80,17 @@ impl Peer for Overheard {
     ) -> BoxFuture<Result<Answers<AppendReply>, LinkError>> {
         let (member, promises) = (self.member, self.promises.clone());
         let term = Arc::new(AtomicU64::new(0));
-        let asked = Arc::clone(&term);
+        let request_term = Arc::clone(&term);
         let requests = requests.inspect(move |request| {
             let term = request.vote.as_ref().map_or(0, |vote| vote.term);
-            asked.store(term, Ordering::Relaxed);
+            request_term.store(term, Ordering::Relaxed);
         });
-        let answered = self.local.append(Box::pin(requests));
-        Box::pin(answered.map(move |answers| {
-            let answers = answers?.inspect(move |answer| {
+        let call = self.local.append(Box::pin(requests));
+        Box::pin(call.map(move |responses| {
+            let responses = responses?.inspect(move |response| {
                 if let Ok(AppendReply {
                     result: Some(Appended::Matched(matched)),
-                }) = answer
+                }) = response
                     && let Some(last) = &matched.last
                 {
                     let entry = Acknowledged {
@@ -101,7 +101,7 @@ impl Peer for Overheard {
                     promises.acknowledged(member, entry);
                 }
             });
-            Ok(Box::pin(answers) as Answers<_>)
+            Ok(Box::pin(responses) as Answers<_>)
         }))
     }
 
@@ -109,14 +109,14 @@ impl Peer for Overheard {
         let (member, promises) = (self.member, self.promises.clone());
         let vote = request.vote.as_ref().filter(|_| !request.is_pre_vote);
         let vote = vote.map(|vote| (vote.term, vote.voted_for));
-        let answered = self.local.vote(request);
-        Box::pin(answered.inspect(move |answer| {
+        let call = self.local.vote(request);
+        Box::pin(call.inspect(move |response| {
             if let (
                 Ok(VoteReply {
                     is_granted: true, ..
                 }),
                 Some(vote),
-            ) = (answer, vote)
+            ) = (response, vote)
             {
                 promises.voted(member, vote);
             }

@@ -323,7 +323,7 @@ impl Endpoints {
             "cmdline": std::env::args().collect::<Vec<_>>(),
             "holdfast": {
                 "version": HOLDFAST_VERSION,
-                "level": self.node.reader().view().level,
+                "level": self.node.reader().view().feature_level,
                 "cluster_id": format!("{:x}", status.cluster_id),
                 "member_id": format!("{:x}", status.member_id),
                 "leader": format!("{:x}", status.leader),

@@ -14,8 +14,9 @@ use holdfast_proto::etcd::etcdserverpb::{
     AuthUserGetRequest, AuthUserGetResponse, AuthUserGrantRoleRequest, AuthUserListRequest,
     AuthUserListResponse, AuthUserRevokeRoleRequest, AuthenticateRequest, AuthenticateResponse,
 };
-use holdfast_state::auth::{Asked, Denial, has_no_password};
-use holdfast_state::{Answer, Refusal};
+use holdfast_state::auth::{Access, has_no_password};
+use holdfast_state::types::auth_error::AuthError;
+use holdfast_state::{CommandResponse, RequestError};
 use holdfast_store::auth::{Caller, new_token};
 use holdfast_store::raft::node::Call;
 use holdfast_store::types::CallError;
@@ -32,7 +33,7 @@ async fn change(service: &Service, context: &Context, change: Change) -> Result<
     let op = Op::AuthChange(AuthChange {
         change: Some(change),
     });
-    let Answer::Auth(mut header) = service.node.propose(&context.call, op).await? else {
+    let CommandResponse::Auth(mut header) = service.node.propose(&context.call, op).await? else {
         return Err(kv::mismatch());
     };
     kv::complete(service, &mut header);
@@ -96,7 +97,7 @@ pub(super) async fn user_change_password(
     let password = if request.password.is_empty() {
         // As in etcd, a client may have hashed it.
         let hash = STANDARD.decode(&request.hashed_password);
-        hash.map_err(|_| Denial::WithoutPassword)?
+        hash.map_err(|_| AuthError::NoPasswordUser)?
     } else {
         hashed(service, context, request.password).await?.into()
     };
@@ -134,17 +135,17 @@ pub(super) async fn authenticate(
     let name = request.name.into_boxed_str();
     let password = significant(request.password);
     loop {
-        let view = node.read(&context.call, Asked::Anything, false).await?;
+        let view = node.read(&context.call, Access::Public, false).await?;
         if !view.auth.is_enabled() {
-            return Err(Denial::NotEnabled.into());
+            return Err(AuthError::NotEnabled.into());
         }
-        let user = view.auth.user(&name).ok_or(Denial::WrongPassword)?;
+        let user = view.auth.user(&name).ok_or(AuthError::AuthFailed)?;
         if has_no_password(user) {
-            return Err(Denial::WithoutPassword.into());
+            return Err(AuthError::NoPasswordUser.into());
         }
         // Whoever gave a user an empty password did not mean to let everybody in.
         if password.is_empty() {
-            return Err(Denial::WrongPassword.into());
+            return Err(AuthError::AuthFailed.into());
         }
         let hash = String::from_utf8_lossy(&user.password).into_owned();
         let (state, revision) = (view.revision, view.auth.revision());
@@ -153,10 +154,10 @@ pub(super) async fn authenticate(
         let is_right = passwords.check(context.peer, password.clone(), hash);
         if !is_right.await? {
             tracing::info!(user = &*name, peer = %context.peer, "a login with a wrong password");
-            return Err(Denial::WrongPassword.into());
+            return Err(AuthError::AuthFailed.into());
         }
         let signer = match &service.login.tokens {
-            Tokens::Off => return Err(Denial::WrongPassword.into()),
+            Tokens::Off => return Err(AuthError::AuthFailed.into()),
             Tokens::Simple => None,
             Tokens::Signed(signer) => Some(signer),
         };
@@ -173,13 +174,13 @@ pub(super) async fn authenticate(
         let call = Call::of(Caller::checked(&name, revision), timeout);
         let login = Op::Login(holdfast_proto::command::Login { token: hash.into() });
         match node.propose(&call, login).await {
-            Ok(Answer::Auth(mut header)) => {
+            Ok(CommandResponse::Auth(mut header)) => {
                 kv::complete(service, &mut header);
                 return Ok(Outcome::of_message(&AuthenticateResponse { header, token }));
             }
             Ok(_) => return Err(kv::mismatch()),
             // Something has changed since the password was checked, perhaps the password. So check again.
-            Err(CallError::Refused(Refusal::Denied(Denial::OldRevision))) => {}
+            Err(CallError::Refused(RequestError::Denied(AuthError::OldRevision))) => {}
             Err(error) => return Err(error.into()),
         }
     }
@@ -192,7 +193,7 @@ pub(super) async fn status(
     _: AuthStatusRequest,
 ) -> Result<Outcome, Status> {
     let node = &service.node;
-    let view = node.read(&context.call, Asked::Anything, false).await?;
+    let view = node.read(&context.call, Access::Public, false).await?;
     Ok(Outcome::of_message(&AuthStatusResponse {
         header: Some(node.header(view.revision)),
         enabled: view.auth.is_enabled(),
@@ -207,9 +208,12 @@ pub(super) async fn user_get(
     request: AuthUserGetRequest,
 ) -> Result<Outcome, Status> {
     let node = &service.node;
-    let asked = Asked::User(&request.name);
+    let asked = Access::User(&request.name);
     let view = node.read(&context.call, asked, false).await?;
-    let user = view.auth.user(&request.name).ok_or(Denial::UnknownUser)?;
+    let user = view
+        .auth
+        .user(&request.name)
+        .ok_or(AuthError::UserNotFound)?;
     Ok(Outcome::of_message(&AuthUserGetResponse {
         header: Some(node.header(view.revision)),
         roles: user.roles.clone(),
@@ -223,7 +227,7 @@ pub(super) async fn user_list(
     _: AuthUserListRequest,
 ) -> Result<Outcome, Status> {
     let node = &service.node;
-    let view = node.read(&context.call, Asked::Root, false).await?;
+    let view = node.read(&context.call, Access::Root, false).await?;
     Ok(Outcome::of_message(&AuthUserListResponse {
         header: Some(node.header(view.revision)),
         users: view.auth.users(),
@@ -237,12 +241,12 @@ pub(super) async fn role_get(
     request: AuthRoleGetRequest,
 ) -> Result<Outcome, Status> {
     let node = &service.node;
-    let asked = Asked::Role(&request.role);
+    let asked = Access::Role(&request.role);
     let view = node.read(&context.call, asked, false).await?;
     let permissions = view.auth.permissions(&request.role);
     Ok(Outcome::of_message(&AuthRoleGetResponse {
         header: Some(node.header(view.revision)),
-        perm: permissions.ok_or(Denial::UnknownRole)?,
+        perm: permissions.ok_or(AuthError::RoleNotFound)?,
     }))
 }
 
@@ -253,7 +257,7 @@ pub(super) async fn role_list(
     _: AuthRoleListRequest,
 ) -> Result<Outcome, Status> {
     let node = &service.node;
-    let view = node.read(&context.call, Asked::Root, false).await?;
+    let view = node.read(&context.call, Access::Root, false).await?;
     Ok(Outcome::of_message(&AuthRoleListResponse {
         header: Some(node.header(view.revision)),
         roles: view.auth.roles(),

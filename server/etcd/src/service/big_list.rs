@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::stream;
 use holdfast_net::body::Chunks;
 use holdfast_net::offload::Offload;
-use holdfast_state::Chosen;
+use holdfast_state::SelectedKeys;
 use holdfast_store::raft::node::Node;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -21,7 +21,7 @@ use super::kv::fault;
 pub(super) struct BigList {
     node: Node,
     offload: Arc<Offload>,
-    chosen: Arc<Chosen>,
+    chosen: Arc<SelectedKeys>,
     /// Where the next page begins.
     next: usize,
     list: List,
@@ -34,7 +34,7 @@ impl BigList {
     pub(super) fn new(
         node: Node,
         offload: Arc<Offload>,
-        chosen: Chosen,
+        chosen: SelectedKeys,
         (frame, wrapped): (&RangeFrame, bool),
         memory: OwnedSemaphorePermit,
     ) -> Result<Self, Status> {

@@ -13,7 +13,7 @@ use holdfast_proto::etcd::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
     ProclaimResponse, ResignRequest, ResignResponse,
 };
-use holdfast_state::auth::Asked;
+use holdfast_state::auth::Access;
 use holdfast_store::watch::{KeyRange, end_of_prefix};
 use tokio::sync::mpsc;
 
@@ -194,7 +194,7 @@ pub(super) async fn observe(
     // As in etcd, who may not see the leader sees a stream without news.
     let end = end_of_prefix(&prefix);
     context.guard.read(&prefix, &end)?;
-    let asked = Asked::Read(&prefix, &end);
+    let asked = Access::Read(&prefix, &end);
     if service.node.permit(&context.call, asked).await.is_err() {
         return Ok(Outcome::of_messages(method, stream::empty()));
     }

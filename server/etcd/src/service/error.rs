@@ -9,8 +9,8 @@ use std::fmt::Write as _;
 
 use holdfast_net::listener::Broken;
 use holdfast_net::offload::OffloadError;
-use holdfast_state::auth::Denial;
-use holdfast_state::types::response::Refusal;
+use holdfast_state::types::auth_error::AuthError;
+use holdfast_state::types::response::RequestError;
 use holdfast_store::membership::MembershipError;
 use holdfast_store::types::CallError;
 use holdfast_store::validation::InvalidRequest;
@@ -371,15 +371,17 @@ pub const fn watch_refusal(why: Refused) -> &'static str {
 
 /// The `cancel_reason` of a watcher that its client may not have. Unlike the other reasons, in etcd this is a whole gRPC
 /// error as Go prints it.
-pub const fn watch_denial(denial: Denial) -> &'static str {
+pub const fn watch_denial(denial: AuthError) -> &'static str {
     match denial {
-        Denial::BadToken => {
+        AuthError::InvalidToken => {
             "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token"
         }
-        Denial::OldRevision => {
+        AuthError::OldRevision => {
             "rpc error: code = InvalidArgument desc = etcdserver: revision of auth store is old"
         }
-        Denial::NoUser => "rpc error: code = InvalidArgument desc = etcdserver: user name is empty",
+        AuthError::UserEmpty => {
+            "rpc error: code = InvalidArgument desc = etcdserver: user name is empty"
+        }
         _ => "rpc error: code = PermissionDenied desc = etcdserver: permission denied",
     }
 }
@@ -460,71 +462,75 @@ pub fn unknown_method(path: &str) -> Status {
     Status::made(Code::Unimplemented, text)
 }
 
-impl From<&Refusal> for Status {
-    fn from(refusal: &Refusal) -> Self {
+impl From<&RequestError> for Status {
+    fn from(refusal: &RequestError) -> Self {
         match refusal {
-            Refusal::KeyNotFound => KEY_NOT_FOUND,
-            Refusal::LeaseNotFound(_) => LEASE_NOT_FOUND,
-            Refusal::LeaseExists(_) => LEASE_EXISTS,
-            Refusal::LeaderGone => LEADER_CHANGED,
-            Refusal::Compacted { .. } => COMPACTED,
-            Refusal::FutureRevision { .. } => FUTURE_REVISION,
-            Refusal::AnswerTooLong => ANSWER_TOO_LONG,
-            Refusal::NoSpace => NO_SPACE,
-            Refusal::Corrupt => CORRUPT,
-            Refusal::MemberExists(_) => MEMBER_EXISTS,
-            Refusal::PeerUrlExists(_) => PEER_URL_EXISTS,
+            RequestError::KeyNotFound => KEY_NOT_FOUND,
+            RequestError::LeaseNotFound(_) => LEASE_NOT_FOUND,
+            RequestError::LeaseExists(_) => LEASE_EXISTS,
+            RequestError::LeaderChanged => LEADER_CHANGED,
+            RequestError::Compacted { .. } => COMPACTED,
+            RequestError::FutureRevision { .. } => FUTURE_REVISION,
+            RequestError::ResponseTooLarge => ANSWER_TOO_LONG,
+            RequestError::NoSpace => NO_SPACE,
+            RequestError::Corrupt => CORRUPT,
+            RequestError::MemberExists(_) => MEMBER_EXISTS,
+            RequestError::PeerUrlExists(_) => PEER_URL_EXISTS,
             // etcd has the same answer for both.
-            Refusal::MemberNotFound(_) | Refusal::MemberRemoved(_) => MEMBER_NOT_FOUND,
-            Refusal::MemberNotLearner(_) => MEMBER_NOT_LEARNER,
-            Refusal::TooManyLearners => TOO_MANY_LEARNERS,
-            Refusal::NoVoter => NOT_ENOUGH_STARTED,
-            Refusal::Denied(denial) => Self::from(*denial),
+            RequestError::MemberNotFound(_) | RequestError::MemberRemoved(_) => MEMBER_NOT_FOUND,
+            RequestError::MemberNotLearner(_) => MEMBER_NOT_LEARNER,
+            RequestError::TooManyLearners => TOO_MANY_LEARNERS,
+            RequestError::NoVoter => NOT_ENOUGH_STARTED,
+            RequestError::Denied(denial) => Self::from(*denial),
         }
     }
 }
 
-impl From<Denial> for Status {
-    fn from(denial: Denial) -> Self {
+impl From<AuthError> for Status {
+    fn from(denial: AuthError) -> Self {
         use Code::{FailedPrecondition, InvalidArgument, PermissionDenied, Unauthenticated};
         let (code, text) = match denial {
-            Denial::NoRootUser => (FailedPrecondition, "etcdserver: root user does not exist"),
-            Denial::RootWithoutRole => (
+            AuthError::RootUserNotFound => {
+                (FailedPrecondition, "etcdserver: root user does not exist")
+            }
+            AuthError::RootRoleNotFound => (
                 FailedPrecondition,
                 "etcdserver: root user does not have root role",
             ),
-            Denial::UserExists => (FailedPrecondition, "etcdserver: user name already exists"),
-            Denial::NoUser => (InvalidArgument, "etcdserver: user name is empty"),
-            Denial::UnknownUser => (FailedPrecondition, "etcdserver: user name not found"),
-            Denial::RoleExists => (FailedPrecondition, "etcdserver: role name already exists"),
-            Denial::UnknownRole => (FailedPrecondition, "etcdserver: role name not found"),
-            Denial::NoRole => (InvalidArgument, "etcdserver: role name is empty"),
-            Denial::RoleNotGranted => (
+            AuthError::UserExists => (FailedPrecondition, "etcdserver: user name already exists"),
+            AuthError::UserEmpty => (InvalidArgument, "etcdserver: user name is empty"),
+            AuthError::UserNotFound => (FailedPrecondition, "etcdserver: user name not found"),
+            AuthError::RoleExists => (FailedPrecondition, "etcdserver: role name already exists"),
+            AuthError::RoleNotFound => (FailedPrecondition, "etcdserver: role name not found"),
+            AuthError::RoleEmpty => (InvalidArgument, "etcdserver: role name is empty"),
+            AuthError::RoleNotGranted => (
                 FailedPrecondition,
                 "etcdserver: role is not granted to the user",
             ),
-            Denial::NoPermission => (InvalidArgument, "etcdserver: permission not given"),
-            Denial::PermissionNotGranted => (
+            AuthError::PermissionNotGiven => (InvalidArgument, "etcdserver: permission not given"),
+            AuthError::PermissionNotGranted => (
                 FailedPrecondition,
                 "etcdserver: permission is not granted to the role",
             ),
-            Denial::BadChange => (InvalidArgument, "etcdserver: invalid auth management"),
-            Denial::WrongPassword => (
+            AuthError::InvalidAuthMgmt => (InvalidArgument, "etcdserver: invalid auth management"),
+            AuthError::AuthFailed => (
                 InvalidArgument,
                 "etcdserver: authentication failed, invalid user ID or password",
             ),
             // etcd does not translate this one.
-            Denial::WithoutPassword => (
+            AuthError::NoPasswordUser => (
                 Code::Unknown,
                 "auth: authentication failed, password was given for no password user",
             ),
-            Denial::NotEnabled => (
+            AuthError::NotEnabled => (
                 FailedPrecondition,
                 "etcdserver: authentication is not enabled",
             ),
-            Denial::OldRevision => (InvalidArgument, "etcdserver: revision of auth store is old"),
-            Denial::BadToken => (Unauthenticated, "etcdserver: invalid auth token"),
-            Denial::Forbidden => (PermissionDenied, "etcdserver: permission denied"),
+            AuthError::OldRevision => {
+                (InvalidArgument, "etcdserver: revision of auth store is old")
+            }
+            AuthError::InvalidToken => (Unauthenticated, "etcdserver: invalid auth token"),
+            AuthError::PermissionDenied => (PermissionDenied, "etcdserver: permission denied"),
         };
         Self::fixed(code, text)
     }
@@ -629,22 +635,22 @@ mod tests {
 
     #[test]
     fn every_refusal_and_fault_has_the_code_and_text_of_etcd() {
-        let gone = Refusal::Compacted {
+        let gone = RequestError::Compacted {
             requested: 1,
             compacted: 2,
         };
-        let future = Refusal::FutureRevision {
+        let future = RequestError::FutureRevision {
             requested: 9,
             current: 2,
         };
         let table = [
             (
-                CallError::Refused(Refusal::KeyNotFound),
+                CallError::Refused(RequestError::KeyNotFound),
                 3,
                 "etcdserver: key not found",
             ),
             (
-                CallError::Refused(Refusal::LeaseNotFound(7)),
+                CallError::Refused(RequestError::LeaseNotFound(7)),
                 5,
                 "etcdserver: requested lease not found",
             ),
@@ -659,47 +665,47 @@ mod tests {
                 "etcdserver: mvcc: required revision is a future revision",
             ),
             (
-                CallError::Refused(Refusal::NoSpace),
+                CallError::Refused(RequestError::NoSpace),
                 8,
                 "etcdserver: mvcc: database space exceeded",
             ),
             (
-                CallError::Refused(Refusal::Corrupt),
+                CallError::Refused(RequestError::Corrupt),
                 15,
                 "etcdserver: corrupt cluster",
             ),
             (
-                CallError::Refused(Refusal::MemberExists(7)),
+                CallError::Refused(RequestError::MemberExists(7)),
                 9,
                 "etcdserver: member ID already exist",
             ),
             (
-                CallError::Refused(Refusal::PeerUrlExists("http://a:1".to_owned())),
+                CallError::Refused(RequestError::PeerUrlExists("http://a:1".to_owned())),
                 9,
                 "etcdserver: Peer URLs already exists",
             ),
             (
-                CallError::Refused(Refusal::MemberNotFound(7)),
+                CallError::Refused(RequestError::MemberNotFound(7)),
                 5,
                 "etcdserver: member not found",
             ),
             (
-                CallError::Refused(Refusal::MemberRemoved(7)),
+                CallError::Refused(RequestError::MemberRemoved(7)),
                 5,
                 "etcdserver: member not found",
             ),
             (
-                CallError::Refused(Refusal::MemberNotLearner(7)),
+                CallError::Refused(RequestError::MemberNotLearner(7)),
                 9,
                 "etcdserver: can only promote a learner member",
             ),
             (
-                CallError::Refused(Refusal::TooManyLearners),
+                CallError::Refused(RequestError::TooManyLearners),
                 9,
                 "etcdserver: too many learner members in cluster",
             ),
             (
-                CallError::Refused(Refusal::NoVoter),
+                CallError::Refused(RequestError::NoVoter),
                 9,
                 "etcdserver: re-configuration failed due to not enough started members",
             ),
@@ -804,7 +810,7 @@ mod tests {
                 "mvcc: duplicate watch ID provided on the WatchStream",
             ),
             (
-                Refused::Denied(Denial::UnknownUser),
+                Refused::Denied(AuthError::UserNotFound),
                 "rpc error: code = PermissionDenied desc = etcdserver: permission denied",
             ),
         ];

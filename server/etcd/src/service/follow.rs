@@ -15,8 +15,8 @@ use holdfast_proto::etcd::etcdserverpb::{
     ResponseHeader, TxnRequest, TxnResponse,
 };
 use holdfast_proto::etcd::mvccpb::{Event, KeyValue};
-use holdfast_state::auth::Asked;
-use holdfast_state::{Answer, Record};
+use holdfast_state::auth::Access;
+use holdfast_state::{CommandResponse, Record};
 use holdfast_store::auth::Caller;
 use holdfast_store::raft::node::{Call, Node};
 use holdfast_store::types::CallError;
@@ -76,7 +76,7 @@ impl Inside {
 
     /// The keys of a range, of the newest state.
     pub(super) async fn range(&self, request: &RangeRequest) -> Result<RangeResponse, Status> {
-        let asked = Asked::Read(&request.key, &request.range_end);
+        let asked = Access::Read(&request.key, &request.range_end);
         let view = self.node.read(&self.call(), asked, false).await;
         let view = view.map_err(inner)?;
         let mut revision = view.revision;
@@ -119,7 +119,7 @@ impl Inside {
         self.guard.txn(&request)?;
         let answer = self.node.propose(&self.call(), Op::Txn(request)).await;
         match answer.map_err(inner)? {
-            Answer::Txn(mut answer) => {
+            CommandResponse::Txn(mut answer) => {
                 let revision = answer.header.map_or(0, |header| header.revision);
                 answer.header = Some(self.node.header(revision));
                 Ok(answer)

@@ -171,7 +171,7 @@ mod tests {
     fn guard(enforcement: Enforcement) -> Guard {
         let engine = std::sync::Arc::new(holdfast_state::engine::memory::MemoryEngine::new());
         let machine =
-            holdfast_state::Machine::open(engine, holdfast_state::Options::default()).unwrap();
+            holdfast_state::StateMachine::open(engine, holdfast_state::Options::default()).unwrap();
         Guard::new(
             machine.reader(),
             enforcement,

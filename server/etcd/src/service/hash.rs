@@ -50,7 +50,7 @@ pub(super) async fn hash(
     let hashed = service
         .hashes
         .run(context.client_left(), move |wanted| {
-            reader.hash_whole(&view, &|| wanted.holds())
+            reader.hash_all(&view, &|| wanted.holds())
         })
         .await?;
     let hash = hashed

@@ -11,9 +11,9 @@ use holdfast_proto::etcd::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, ResponseHeader, TxnRequest,
     TxnResponse,
 };
-use holdfast_state::auth::Asked;
+use holdfast_state::auth::Access;
 use holdfast_state::mvcc::range::Selection;
-use holdfast_state::{Answer, Chosen, View};
+use holdfast_state::{CommandResponse, SelectedKeys, View};
 use holdfast_store::raft::node::Node;
 use holdfast_store::types::CallError;
 use holdfast_store::validation;
@@ -47,7 +47,7 @@ async fn whole_range(
     request: RangeRequest,
     is_stream: bool,
 ) -> Result<Outcome, Status> {
-    let asked = Asked::Read(&request.key, &request.range_end);
+    let asked = Access::Read(&request.key, &request.range_end);
     let view = read_point(service, context, asked, request.serializable).await?;
     let read_from = context.elapsed();
     let reader = service.node.reader();
@@ -124,7 +124,7 @@ async fn choose(
     context: &Context,
     view: &Arc<View>,
     request: &RangeRequest,
-) -> Result<(Chosen, OwnedSemaphorePermit), Status> {
+) -> Result<(SelectedKeys, OwnedSemaphorePermit), Status> {
     let reader = service.node.reader();
     let live = match Selection::new(&request.key, &request.range_end) {
         Selection::Key(_) => 1,
@@ -133,7 +133,7 @@ async fn choose(
     // For an older revision, the number of keys and their lengths are only guesses.
     let is_stored = request.revision > 0
         && request.revision < view.revision
-        && reader.held(view, request.revision).is_none();
+        && reader.retained_view(view, request.revision).is_none();
     let mut kib = list_kib(live * if is_stored { 128 } else { 16 });
     loop {
         let mut memory = service.list_memory.take(kib, context.left()).await?;
@@ -141,7 +141,7 @@ async fn choose(
         let chosen = service
             .long_reads
             .run(Some(context.left()), move |wanted| {
-                reader.choose(&from, &asked, &|| wanted.holds())
+                reader.select_keys(&from, &asked, &|| wanted.holds())
             })
             .await?
             .map_err(|error| fault(&service.node, &error))?
@@ -179,7 +179,7 @@ pub(super) async fn range_stream(
         // This target sorts the answer even without an order, as for a unary range. So it cannot be read page by page.
         return whole_range(service, context, request, true).await;
     }
-    let asked = Asked::Read(&request.key, &request.range_end);
+    let asked = Access::Read(&request.key, &request.range_end);
     let view = read_point(service, context, asked, request.serializable).await?;
     let stream = RangeStream::start(service, context, view, request).await?;
     // A stream that is read to its end holds nothing that others wait for.
@@ -201,7 +201,7 @@ pub(super) async fn put(
     context.guard.put(&request.key)?;
     check_size(service, context)?;
     let key = request.key.clone();
-    let Answer::Put(mut answer) = service
+    let CommandResponse::Put(mut answer) = service
         .node
         .propose(&context.call, Op::Put(request))
         .await?
@@ -228,7 +228,7 @@ pub(super) async fn delete_range(
     context.guard.delete(&request)?;
     check_size(service, context)?;
     let (key, range_end) = (request.key.clone(), request.range_end.clone());
-    let Answer::DeleteRange(mut answer) = service
+    let CommandResponse::DeleteRange(mut answer) = service
         .node
         .propose(&context.call, Op::DeleteRange(request))
         .await?
@@ -253,10 +253,10 @@ pub(super) async fn txn(
 ) -> Result<Outcome, Status> {
     validation::txn(&request, service.member.config.max_txn_ops)?;
     context.guard.txn(&request)?;
-    let reach = service.node.reader().reach(&request);
+    let reach = service.node.reader().estimate_scanned_keys(&request);
     if reach > validation::MAX_TXN_KEYS {
         // How many keys there are is not for everybody.
-        let asked = Asked::Txn(&request);
+        let asked = Access::Txn(&request);
         service.node.permit(&context.call, asked).await?;
         return Err(error::txn_reads_too_much(reach, validation::MAX_TXN_KEYS));
     }
@@ -265,7 +265,7 @@ pub(super) async fn txn(
     let mut read_from = None;
     let mut answer = if validation::is_read_only(&request) {
         let (asked, is_serializable) =
-            (Asked::Txn(&request), validation::is_serializable(&request));
+            (Access::Txn(&request), validation::is_serializable(&request));
         let view = read_point(service, context, asked, is_serializable).await?;
         read_from = Some(context.elapsed());
         let reader = service.node.reader();
@@ -286,7 +286,7 @@ pub(super) async fn txn(
             .propose(&context.call, Op::Txn(request))
             .await?
         {
-            Answer::Txn(answer) => answer,
+            CommandResponse::Txn(answer) => answer,
             _ => return Err(mismatch()),
         }
     };
@@ -327,7 +327,7 @@ pub(super) async fn compact(
     request: CompactionRequest,
 ) -> Result<Outcome, Status> {
     let CompactionRequest { revision, physical } = request;
-    let Answer::Compact(mut answer) = service
+    let CommandResponse::Compact(mut answer) = service
         .node
         .propose(&context.call, Op::Compact(request))
         .await?
@@ -355,7 +355,7 @@ pub(super) async fn compact(
 async fn read_point(
     service: &Service,
     context: &Context,
-    asked: Asked<'_>,
+    asked: Access<'_>,
     is_serializable: bool,
 ) -> Result<Arc<View>, Status> {
     if !is_serializable && service.node.is_learner() {
@@ -366,8 +366,8 @@ async fn read_point(
         .read(&context.call, asked, is_serializable)
         .await?;
     match asked {
-        Asked::Read(key, range_end) => context.guard.read(key, range_end)?,
-        Asked::Txn(request) => context.guard.txn(request)?,
+        Access::Read(key, range_end) => context.guard.read(key, range_end)?,
+        Access::Txn(request) => context.guard.txn(request)?,
         _ => {}
     }
     Ok(view)

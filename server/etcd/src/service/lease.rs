@@ -13,8 +13,8 @@ use holdfast_proto::etcd::etcdserverpb::{
     LeaseLeasesResponse, LeaseRevokeRequest, LeaseStatus, LeaseTimeToLiveRequest,
     LeaseTimeToLiveResponse, ResponseHeader,
 };
-use holdfast_state::Answer;
-use holdfast_state::auth::Asked;
+use holdfast_state::CommandResponse;
+use holdfast_state::auth::Access;
 use holdfast_state::lease::MAX_TTL;
 use holdfast_store::auth::Caller;
 use holdfast_store::raft::node::{Call, Node};
@@ -60,7 +60,8 @@ pub(super) async fn revoke(
 ) -> Result<Outcome, Status> {
     context.guard.lease(request.id)?;
     let op = Op::LeaseRevoke(request);
-    let Answer::LeaseRevoke(mut answer) = service.node.propose(&context.call, op).await? else {
+    let CommandResponse::LeaseRevoke(mut answer) = service.node.propose(&context.call, op).await?
+    else {
         return Err(kv::mismatch());
     };
     kv::complete(service, &mut answer.header);
@@ -75,7 +76,7 @@ pub(super) async fn time_to_live(
 ) -> Result<Outcome, Status> {
     let node = &service.node;
     let id = request.id;
-    node.permit(&context.call, Asked::Login).await?;
+    node.permit(&context.call, Access::Authenticated).await?;
     let left = loop {
         match node.lease_left(id).await {
             Err(CallError::NoLeader) if context.left() > PAUSE => tokio::time::sleep(PAUSE).await,
@@ -103,13 +104,13 @@ pub(super) async fn time_to_live(
 /// The keys of a lease, if the caller may read all of them.
 async fn keys_of(service: &Service, context: &Context, id: i64) -> Result<Vec<Bytes>, Status> {
     let node = &service.node;
-    node.permit(&context.call, Asked::KeysOfLease(id)).await?;
+    node.permit(&context.call, Access::LeaseKeys(id)).await?;
     let keys = node.reader().leases().keys(id).unwrap_or_default();
     // A key may have come to the lease since then.
     let auth = &node.reader().view().auth;
     for key in &keys {
         context.guard.read(key, &[])?;
-        node.judge(&context.call.caller, Asked::Read(key, &[]), auth)?;
+        node.judge(&context.call.caller, Access::Read(key, &[]), auth)?;
     }
     Ok(keys)
 }
@@ -121,7 +122,7 @@ pub(super) async fn leases(
     _: LeaseLeasesRequest,
 ) -> Result<Outcome, Status> {
     let node = &service.node;
-    node.permit(&context.call, Asked::AllLeases).await?;
+    node.permit(&context.call, Access::ListLeases).await?;
     let leases = node.leases().into_iter().map(|id| LeaseStatus { id });
     let answer = LeaseLeasesResponse {
         leases: leases.collect(),
@@ -256,7 +257,7 @@ async fn round(
     asked: Vec<Unanswered>,
 ) -> Result<(Vec<LeaseKeepAliveResponse>, Vec<Unanswered>), Status> {
     for request in &asked {
-        node.permit(&call, Asked::Renewal(request.id)).await?;
+        node.permit(&call, Access::LeaseRenew(request.id)).await?;
     }
     let until = Instant::now() + MAX_ROUND_DELAY;
     // Take the revision before the renewal: the lease was alive then.

@@ -7,8 +7,8 @@ use holdfast_proto::etcd::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DowngradeInfo, DowngradeRequest,
     DowngradeResponse, MoveLeaderRequest, MoveLeaderResponse, StatusRequest, StatusResponse,
 };
-use holdfast_state::Answer;
-use holdfast_state::auth::Asked;
+use holdfast_state::CommandResponse;
+use holdfast_state::auth::Access;
 use holdfast_store::types::MoveError;
 use holdfast_store::version::{ETCD_CLUSTER_VERSION, ETCD_VERSION, HOLDFAST_VERSION};
 
@@ -43,7 +43,7 @@ pub(super) async fn status(
         errors: errors.collect(),
         db_size_in_use: bytes(quota.size_in_use()),
         is_learner: status.is_learner,
-        storage_version: storage_version(view.level),
+        storage_version: storage_version(view.feature_level),
         db_size_quota: service.member.config.quota_backend_bytes,
         downgrade_info: Some(DowngradeInfo::default()),
     };
@@ -59,14 +59,16 @@ pub(super) async fn alarm(
     let node = &service.node;
     let mut answer = match AlarmAction::try_from(request.action) {
         Ok(AlarmAction::Get) => {
-            let view = node.read(&context.call, Asked::Login, false).await?;
+            let view = node
+                .read(&context.call, Access::Authenticated, false)
+                .await?;
             AlarmResponse {
                 header: Some(node.header(view.revision)),
                 alarms: view.alarms.list(request.alarm),
             }
         }
         Ok(AlarmAction::Activate | AlarmAction::Deactivate) => {
-            node.permit(&context.call, Asked::Root).await?;
+            node.permit(&context.call, Access::Root).await?;
             context.guard.maintain()?;
             // A client that clears the alarm has just made room and will write at once. So read the new size now.
             node.admission().quota.look(&**node.engine());
@@ -77,7 +79,7 @@ pub(super) async fn alarm(
                 node.compare_soon();
             }
             match answer {
-                Answer::Alarm(answer) => answer,
+                CommandResponse::Alarm(answer) => answer,
                 _ => return Err(kv::mismatch()),
             }
         }
@@ -125,7 +127,7 @@ pub(super) async fn downgrade(
             // As in etcd, a cluster could only go back by one minor version.
             let is_next = cluster.is_some_and(|(major, minor)| (major, minor - 1) == target);
             Err(if is_next {
-                error::no_downgrade(view.level)
+                error::no_downgrade(view.feature_level)
             } else {
                 error::BAD_DOWNGRADE_TARGET
             })

@@ -44,7 +44,7 @@ use guard::{Guard, Privilege};
 pub use holdfast_net::body::Body;
 use holdfast_net::listener::{Arriving, Peer, Serve};
 use holdfast_net::offload::Offload;
-use holdfast_state::auth::Asked;
+use holdfast_state::auth::Access;
 use holdfast_store::auth::Caller;
 use holdfast_store::auth::registry_guard::Enforcement;
 use holdfast_store::bootstrap::MemberHandle;
@@ -289,7 +289,7 @@ impl Service {
         let view = self.node.reader().view();
         if !view.auth.is_enabled() {
             Privilege::Anonymous
-        } else if self.node.judge(caller, Asked::Root, &view.auth).is_ok() {
+        } else if self.node.judge(caller, Access::Root, &view.auth).is_ok() {
             Privilege::Admin
         } else {
             Privilege::Authenticated
@@ -516,8 +516,8 @@ impl Service {
     /// Refuses callers who may not use an RPC at all.
     async fn admit(&self, rpc: Rpc, context: &Context) -> Result<(), Status> {
         let asked = match rpc.rule() {
-            Rule::User => Asked::Login,
-            Rule::Root => Asked::Root,
+            Rule::User => Access::Authenticated,
+            Rule::Root => Access::Root,
             Rule::Anybody | Rule::Request => return Ok(()),
         };
         self.node.permit(&context.call, asked).await?;

@@ -10,7 +10,7 @@ use futures_util::stream;
 use holdfast_net::body::Chunks;
 use holdfast_net::offload::{Offload, Wanted};
 use holdfast_proto::etcd::etcdserverpb::RangeRequest;
-use holdfast_state::{Reader, Record, Refusal, StoreError, View};
+use holdfast_state::{Reader, Record, RequestError, StoreError, View};
 use holdfast_store::raft::node::Node;
 
 use super::codec::{List, Pieces, RangeFrame};
@@ -50,7 +50,9 @@ impl RangeStream {
         let header = Some(node.header(view.revision));
         let reader = node.reader().clone();
         // A view that is held for the pages of a list is read like the newest one.
-        let view = reader.held(&view, request.revision).unwrap_or(view);
+        let view = reader
+            .retained_view(&view, request.revision)
+            .unwrap_or(view);
         let here = Pages::new(&reader, view.clone(), request.clone(), SHORT_READ, &|| true);
         let mut pages = match answered(&node, here)? {
             Some(pages) => pages,
@@ -135,7 +137,7 @@ fn answered<T>(node: &Node, read: Read<T>) -> Result<Option<T>, Status> {
 }
 
 /// The result of a read; none if it was given up.
-type Read<T> = Result<Result<Option<T>, Refusal>, StoreError>;
+type Read<T> = Result<Result<Option<T>, RequestError>, StoreError>;
 
 /// A range of one view, cut into pages of bounded size.
 struct Pages {
@@ -210,7 +212,7 @@ impl Pages {
         };
         let Some(last) = records.last() else {
             // There were more when they were counted: a compaction has taken them since.
-            return Ok(Err(Refusal::Compacted {
+            return Ok(Err(RequestError::Compacted {
                 requested: self.view.revision,
                 compacted: reader.view().compact_revision,
             }));
@@ -231,15 +233,15 @@ mod tests {
     use holdfast_proto::command::{Batch, Command};
     use holdfast_proto::etcd::etcdserverpb::{CompactionRequest, DeleteRangeRequest, PutRequest};
     use holdfast_state::engine::memory::MemoryEngine;
-    use holdfast_state::{BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Machine, Payload};
+    use holdfast_state::{BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Payload, StateMachine};
     use prost::Message;
 
     use super::*;
 
     /// A store with these values under keys that count up.
-    fn machine(values: impl IntoIterator<Item = usize>) -> Machine {
+    fn machine(values: impl IntoIterator<Item = usize>) -> StateMachine {
         let engine = Arc::new(MemoryEngine::new());
-        let mut machine = Machine::open(engine, holdfast_state::Options::default()).unwrap();
+        let mut machine = StateMachine::open(engine, holdfast_state::Options::default()).unwrap();
         let puts = values.into_iter().enumerate().map(|(number, length)| {
             Op::Put(PutRequest {
                 key: format!("k{number:05}").into(),
@@ -251,7 +253,7 @@ mod tests {
         machine
     }
 
-    fn apply(machine: &mut Machine, ops: Vec<Op>) {
+    fn apply(machine: &mut StateMachine, ops: Vec<Op>) {
         let index = machine.applied().map_or(1, |id| id.index + 1);
         let command = |op| Command {
             op: Some(op),
@@ -279,7 +281,7 @@ mod tests {
     }
 
     /// All pages of a range. Checks that together they are what one read finds.
-    fn pages(machine: &Machine, request: &RangeRequest) -> Vec<Vec<Record>> {
+    fn pages(machine: &StateMachine, request: &RangeRequest) -> Vec<Vec<Record>> {
         let reader = machine.reader();
         let view = reader.view();
         let mut pages = whole(Pages::new(
@@ -383,7 +385,7 @@ mod tests {
             })],
         );
         reader.engine().flush().unwrap();
-        let mut sweep = holdfast_state::Sweep::new(reader.clone());
+        let mut sweep = holdfast_state::GarbageCollector::new(reader.clone());
         assert_eq!(sweep.raise_horizon().unwrap(), past);
         while !sweep.step(1000).unwrap().is_done {}
         reader.engine().compact_all().unwrap();
@@ -391,7 +393,10 @@ mod tests {
             read.extend(next(&mut pages, &reader));
         }
         assert_eq!(read.len(), 9);
-        assert!(matches!(begin().unwrap(), Err(Refusal::Compacted { .. })));
+        assert!(matches!(
+            begin().unwrap(),
+            Err(RequestError::Compacted { .. })
+        ));
         drop(pages);
         assert_eq!(sweep.raise_horizon().unwrap(), past + 1);
     }

@@ -3,11 +3,10 @@
 use std::io::Write;
 
 use holdfast_state::backup::dump;
-use holdfast_state::backup::dump::{Item, Summary, Wanted};
-use holdfast_state::engine::Family;
+use holdfast_state::backup::dump::{Filter, Item, Summary};
 use holdfast_state::engine::rocks::RocksEngine;
 use holdfast_state::schema;
-use holdfast_state::schema::Op;
+use holdfast_state::schema::{Family, Op};
 use holdfast_state::types::record::Fields;
 use serde_json::{Value, json};
 
@@ -73,7 +72,7 @@ impl<'a, W: Write> Printer<'a, W> {
             )?,
         }
         for family in ORDER {
-            let (bytes, items) = self.engine.size_of(family);
+            let (bytes, items) = self.engine.family_size(family);
             let fields = json!({
                 "family": schema::name(family),
                 "file_bytes": bytes,
@@ -85,7 +84,7 @@ impl<'a, W: Write> Printer<'a, W> {
     }
 
     fn summary_fields(&self, summary: &Summary) -> Value {
-        let mut fields = json!({ "level": summary.level });
+        let mut fields = json!({ "level": summary.feature_level });
         if let Some(state) = &summary.state {
             let id = |id: holdfast_state::LogId| json!({ "term": id.term, "index": id.index });
             let membership = &state.membership.membership;
@@ -118,7 +117,7 @@ impl<'a, W: Write> Printer<'a, W> {
     }
 
     fn items(&mut self, family: Family) -> Result<(), DumpError> {
-        let wanted = Wanted {
+        let wanted = Filter {
             prefix: self.options.prefix.as_bytes(),
             from_revision: self.options.from_revision,
         };
@@ -126,7 +125,7 @@ impl<'a, W: Write> Printer<'a, W> {
         let mut output = Ok(());
         let read = dump::items(self.engine, family, &wanted, &mut |item| {
             output = match &item {
-                Item::Damaged { key, value, error } => {
+                Item::Corrupt { key, value, error } => {
                     let mut fields = json!({ "what": holdfast_store::types::error_chain(error) });
                     add_bytes(&mut fields, "stored_key", key);
                     fields["stored_value_hex"] = hex(value).into();
@@ -197,7 +196,7 @@ impl<'a, W: Write> Printer<'a, W> {
                 }
             }
             // The caller prints these.
-            Item::Damaged { .. } => {}
+            Item::Corrupt { .. } => {}
         }
         line
     }

@@ -18,7 +18,7 @@ use holdfast_proto::etcd::authpb::User;
 use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_proto::etcd::etcdserverpb::{Member, RequestOp, TxnRequest};
 use holdfast_state::fs::{RealFs, WalFs};
-use holdfast_state::wal::LogError;
+use holdfast_state::wal::WalError;
 use holdfast_state::wal::dump::{Content, EntryKind, Item};
 use holdfast_state::{LogId, Membership, Vote};
 use holdfast_store::storage::data_dir;
@@ -68,7 +68,7 @@ pub fn run(options: &DumpOptions) -> ExitCode {
 pub enum DumpError {
     /// The folder cannot be read.
     #[error("cannot read the log: {0}")]
-    Log(#[from] LogError),
+    Wal(#[from] WalError),
     /// The output cannot be written.
     #[error("cannot write: {0}")]
     Output(#[from] io::Error),
@@ -87,7 +87,7 @@ pub fn print(
     for item in holdfast_state::wal::dump::read(folder)? {
         let is_shown = match &item.content {
             Content::Entry { id, .. } => indexes.contains(&id.index),
-            Content::Damage { .. } | Content::Missing | Content::Unreadable(_) => {
+            Content::Corruption { .. } | Content::Missing | Content::Unreadable(_) => {
                 damages += 1;
                 true
             }
@@ -155,8 +155,14 @@ fn describe(content: Content) -> (&'static str, Value) {
         Content::Purge(upto) => ("purge", json!({ "upto": id(upto) })),
         Content::Committed(upto) => ("committed", json!({ "upto": upto.map(id) })),
         Content::Seal => ("seal", json!({})),
-        Content::Damage { bytes, what } => ("damage", json!({ "bytes": bytes, "what": what })),
-        Content::TornTail { bytes, what } => ("torn tail", json!({ "bytes": bytes, "what": what })),
+        Content::Corruption {
+            bytes,
+            reason: what,
+        } => ("damage", json!({ "bytes": bytes, "what": what })),
+        Content::TornTail {
+            bytes,
+            reason: what,
+        } => ("torn tail", json!({ "bytes": bytes, "what": what })),
         Content::Missing => ("damage", json!({ "what": "this segment is missing" })),
         Content::Unreadable(error) => (
             "damage",
@@ -405,7 +411,7 @@ fn add_bytes(line: &mut Value, name: &str, bytes: &[u8]) {
 #[cfg(test)]
 mod tests {
     use holdfast_proto::etcd::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest};
-    use holdfast_state::wal::{Log, LogOptions};
+    use holdfast_state::wal::{Wal, WalOptions};
     use holdfast_state::{Entry, Payload};
 
     use super::*;
@@ -476,11 +482,11 @@ mod tests {
 
     fn written(folder: &std::path::Path, count: u64) {
         let fs = std::sync::Arc::new(RealFs::new(folder));
-        let (log, mut worker, _) = Log::open(
+        let (log, mut worker, _) = Wal::open(
             fs,
-            LogOptions {
+            WalOptions {
                 segment_bytes: 1 << 16,
-                ..LogOptions::new(1, 2)
+                ..WalOptions::new(1, 2)
             },
         )
         .unwrap();

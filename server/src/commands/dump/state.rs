@@ -35,7 +35,7 @@ fn print(options: &DumpStateOptions) -> Result<(), String> {
     }
     let folder =
         data_dir::existing_database(&options.data_dir).map_err(|error| error.to_string())?;
-    let engine = RocksEngine::open_to_read(&folder).map_err(|error| {
+    let engine = RocksEngine::open_read_only(&folder).map_err(|error| {
         format!(
             "cannot read the database in {}: {}",
             folder.display(),

@@ -10,7 +10,7 @@ use holdfast_proto::command::command::Op;
 use holdfast_proto::command::member_change::{Change, Remove};
 use holdfast_proto::command::{Batch, Command, MemberChange};
 use holdfast_state::fs::RealFs;
-use holdfast_state::wal::{Log, LogOptions, Worker};
+use holdfast_state::wal::{Wal, WalOptions, Worker};
 use holdfast_state::{BATCH_FORMAT, Entry, LogId, Membership, Payload, Vote};
 use holdfast_store::bootstrap::ids;
 use holdfast_store::storage::data_dir::Recovering;
@@ -82,18 +82,18 @@ pub(super) fn take(
     Ok(())
 }
 
-fn log_options(folder: &Recovering) -> LogOptions {
-    LogOptions::new(folder.log_cluster_id(), folder.identity().member_id)
+fn log_options(folder: &Recovering) -> WalOptions {
+    WalOptions::new(folder.log_cluster_id(), folder.identity().member_id)
 }
 
 /// Opens the log as at every start: cuts off a torn end, and refuses damage.
-fn open(wal: PathBuf, options: LogOptions) -> Result<(Log, Worker), Failure> {
-    let (log, worker, _) = Log::open(Arc::new(RealFs::new(wal)), options)?;
+fn open(wal: PathBuf, options: WalOptions) -> Result<(Wal, Worker), Failure> {
+    let (log, worker, _) = Wal::open(Arc::new(RealFs::new(wal)), options)?;
     Ok((log, worker))
 }
 
 /// Writes what is queued and waits for it.
-fn closed(log: &Log, worker: Worker) -> Result<(), Failure> {
+fn closed(log: &Wal, worker: Worker) -> Result<(), Failure> {
     log.close();
     worker.run();
     log.failure().map_or(Ok(()), |error| Err(error.into()))
@@ -102,7 +102,7 @@ fn closed(log: &Log, worker: Worker) -> Result<(), Failure> {
 /// What is added to the log.
 pub(super) struct End {
     wal: PathBuf,
-    options: LogOptions,
+    options: WalOptions,
     begins_behind: Option<LogId>,
     vote: Vote,
     pub(super) entries: Vec<Entry>,

@@ -6,7 +6,7 @@ use holdfast_proto::command::member_change::Change;
 use holdfast_proto::etcd::etcdserverpb::Member;
 use holdfast_state::fs::{RealFs, WalFs};
 use holdfast_state::wal::dump::{Content, EntryKind};
-use holdfast_state::{LogId, Members, Membership, SnapshotName, Vote};
+use holdfast_state::{LogId, Members, Membership, SnapshotMeta, Vote};
 use holdfast_store::raft::agreement::Agreement;
 use holdfast_store::raft::{StartError, agreement};
 use holdfast_store::storage::data_dir::{Identity, Recovering};
@@ -89,7 +89,7 @@ impl Survey {
             None => (Membership::default(), 1),
         };
         // Ignore a vote in a term so high that no election can follow.
-        let vote = log.vote.filter(|vote| vote.term <= LogId::MOST);
+        let vote = log.vote.filter(|vote| vote.term <= LogId::MAX_VALUE);
         let vote = vote.map_or(0, |vote| vote.term);
         if let Agreement::LogBeginsBehind(entry) = agreed {
             return Ok(Self {
@@ -202,7 +202,7 @@ impl Survey {
 /// What the database says.
 #[derive(Debug, Default)]
 struct Database {
-    state: Option<SnapshotName>,
+    state: Option<SnapshotMeta>,
     members: Members,
     installed: Option<LogId>,
 }
@@ -211,16 +211,16 @@ impl Database {
     fn read(folder: &Recovering) -> Result<Self, Failure> {
         let path = folder.database()?;
         let read = || {
-            let engine = holdfast_state::engine::rocks::RocksEngine::open_to_read(&path)?;
+            let engine = holdfast_state::engine::rocks::RocksEngine::open_read_only(&path)?;
             let summary = holdfast_state::backup::dump::summary(&engine)?;
-            let known = holdfast_state::types::feature_level::newest();
-            if let Some(found) = summary.level.filter(|found| *found > known) {
-                return Err(holdfast_state::StoreError::NewerLevel { found, known });
+            let known = holdfast_state::types::feature_level::max_supported();
+            if let Some(found) = summary.feature_level.filter(|found| *found > known) {
+                return Err(holdfast_state::StoreError::NewerFeatureLevel { found, known });
             }
             Ok(Self {
                 state: summary.state,
                 members: summary.members,
-                installed: holdfast_state::snapshot::installed(&engine)?,
+                installed: holdfast_state::engine::meta::installed(&engine)?,
             })
         };
         read().map_err(|error: holdfast_state::StoreError| {
@@ -263,7 +263,7 @@ impl Written {
             match item.content {
                 // Purged segments may be deleted in any order: only what follows the last gap counts, as at a start.
                 Content::Missing => (log, damage) = (None, None),
-                Content::Damage { what, .. } => {
+                Content::Corruption { reason: what, .. } => {
                     damage.get_or_insert(format!("the raft log is damaged ({}): {what}", place()));
                 }
                 Content::Unreadable(error) => {
@@ -313,7 +313,7 @@ impl Written {
                 match kind {
                     EntryKind::Membership => noted.membership = Some(Membership::decode(&payload)?),
                     EntryKind::Commands if id.index > applied => {
-                        let newest = holdfast_state::types::feature_level::newest();
+                        let newest = holdfast_state::types::feature_level::max_supported();
                         noted.changes = holdfast_state::member_changes(id.index, &payload, newest)?;
                     }
                     EntryKind::Commands | EntryKind::Blank => {}
@@ -340,7 +340,7 @@ impl Written {
             | Content::Seal
             // A crash left it unfinished: none of it was acknowledged.
             | Content::TornTail { .. }
-            | Content::Damage { .. }
+            | Content::Corruption { .. }
             | Content::Missing
             | Content::Unreadable(_) => {}
         }

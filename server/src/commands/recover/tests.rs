@@ -13,9 +13,9 @@ use holdfast_state::engine::StateEngine as _;
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::engine::rocks::{RocksEngine, RocksOptions};
 use holdfast_state::fs::RealFs;
-use holdfast_state::wal::{Log, LogOptions};
+use holdfast_state::wal::{Wal, WalOptions};
 use holdfast_state::{
-    BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Machine, Membership, Options, Payload, Vote,
+    BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Membership, Options, Payload, StateMachine, Vote,
 };
 use holdfast_store::storage::data_dir::{DataDir, Identity};
 use holdfast_store::storage::peer_progress;
@@ -37,10 +37,10 @@ fn opened(path: &Path) -> Result<DataDir, DataDirError> {
     DataDir::open(path, None, None, || Ok(IDENTITY))
 }
 
-fn options(folder: &DataDir) -> LogOptions {
-    LogOptions {
+fn options(folder: &DataDir) -> WalOptions {
+    WalOptions {
         segment_bytes: 1 << 16,
-        ..LogOptions::new(folder.log_cluster_id(), OWN)
+        ..WalOptions::new(folder.log_cluster_id(), OWN)
     }
 }
 
@@ -48,7 +48,7 @@ fn options(folder: &DataDir) -> LogOptions {
 fn member(path: &Path, entries: &[Entry], applied: usize, committed: usize) {
     let folder = opened(path).unwrap();
     let fs = Arc::new(RealFs::new(folder.wal()));
-    let (log, worker, _) = Log::open(fs, options(&folder)).unwrap();
+    let (log, worker, _) = Wal::open(fs, options(&folder)).unwrap();
     folder.note_log().unwrap();
     let vote = Vote {
         term: 5,
@@ -63,7 +63,7 @@ fn member(path: &Path, entries: &[Entry], applied: usize, committed: usize) {
     log.close();
     worker.run();
     let engine = RocksEngine::open(folder.database(), &RocksOptions::default()).unwrap();
-    let mut machine = Machine::open(Arc::new(engine), Options::default()).unwrap();
+    let mut machine = StateMachine::open(Arc::new(engine), Options::default()).unwrap();
     machine.apply(&entries[..applied]).unwrap();
     machine.flush().unwrap();
     std::fs::write(folder.member().join(peer_progress::FILE), "{}").unwrap();
@@ -177,7 +177,7 @@ fn is_recovered(path: &Path, before: &[Entry]) -> u64 {
     assert_ne!(folder.identity().cluster_id, CLUSTER);
     assert_eq!(folder.identity().member_id, OWN);
     let fs = Arc::new(RealFs::new(folder.wal()));
-    let (log, _worker, found) = Log::open(fs, options(&folder)).unwrap();
+    let (log, _worker, found) = Wal::open(fs, options(&folder)).unwrap();
     let entries = log.entries(1..survey.last.index + 1, usize::MAX).unwrap();
     assert_eq!(entries[..before.len()], *before);
     let alone = voters(&[OWN]);
@@ -191,7 +191,7 @@ fn is_recovered(path: &Path, before: &[Entry]) -> u64 {
     assert_eq!((vote.term, vote.voted_for), (survey.last.term, Some(OWN)));
     // The state after a start.
     let engine = RocksEngine::open(folder.database(), &RocksOptions::default()).unwrap();
-    let mut machine = Machine::open(Arc::new(engine), Options::default()).unwrap();
+    let mut machine = StateMachine::open(Arc::new(engine), Options::default()).unwrap();
     machine.apply(&entries).unwrap();
     assert_eq!(machine.membership().membership.voters, [[OWN].into()]);
     assert_eq!(machine.reader().view().revision, 5);
@@ -232,7 +232,7 @@ fn a_recovery_drops_a_vote_with_an_impossible_term() {
     let entries = one_of_three(path);
     let opened_folder = opened(path).unwrap();
     let fs = Arc::new(RealFs::new(opened_folder.wal()));
-    let (log, worker, _) = Log::open(fs, options(&opened_folder)).unwrap();
+    let (log, worker, _) = Wal::open(fs, options(&opened_folder)).unwrap();
     let vote = Vote {
         term: u64::MAX,
         voted_for: Some(3),
@@ -308,14 +308,14 @@ fn an_installed_state_is_recovered_beside_an_older_log() {
     let before = numbered([voters(&[1, 2, 3]), put("a")]);
     member(path, &before, 1, 1);
     let source = Arc::new(MemoryEngine::new());
-    let mut machine = Machine::open(source.clone(), Options::default()).unwrap();
+    let mut machine = StateMachine::open(source.clone(), Options::default()).unwrap();
     let mut entries = numbered([voters(&[1, 2, 3]), table(&[1, 2, 3], &[])]);
     entries[1].id = LogId { term: 4, index: 90 };
     machine.apply(&entries).unwrap();
     source.flush().unwrap();
     {
         let engine = RocksEngine::open(&path.join("member/db"), &RocksOptions::default()).unwrap();
-        let mut machine = Machine::open(Arc::new(engine), Options::default()).unwrap();
+        let mut machine = StateMachine::open(Arc::new(engine), Options::default()).unwrap();
         machine.install(&*source).unwrap();
         machine.flush().unwrap();
     }
@@ -406,7 +406,7 @@ fn a_folder_that_is_in_use_damaged_or_without_data_is_refused() {
     assert!(text.contains("there is no log in"), "{text}");
     std::fs::create_dir(path.join("member/wal")).unwrap();
     let fs = Arc::new(RealFs::new(path.join("member/wal")));
-    let (log, worker, _) = Log::open(fs, LogOptions::new(CLUSTER, OWN)).unwrap();
+    let (log, worker, _) = Wal::open(fs, WalOptions::new(CLUSTER, OWN)).unwrap();
     log.append(entries[..2].to_vec(), Box::new(|done| done.unwrap()));
     log.close();
     worker.run();

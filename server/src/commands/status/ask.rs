@@ -13,7 +13,7 @@ use holdfast_proto::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
 use holdfast_proto::etcd::etcdserverpb::{
     Member, MemberListRequest, StatusRequest, StatusResponse,
 };
-use holdfast_state::auth::Denial;
+use holdfast_state::types::auth_error::AuthError;
 use tonic::{Code, Response, Status};
 
 use crate::commands::explain;
@@ -106,7 +106,7 @@ impl Endpoint {
                     match (status.code(), status.message()) {
                         (Code::Unimplemented, _) => Silence::OtherService,
                         (code, "") => Silence::Failed(code.to_string()),
-                        (_, text) if text == error::Status::from(Denial::NoUser).text() => {
+                        (_, text) if text == error::Status::from(AuthError::UserEmpty).text() => {
                             Silence::NeedsLogin
                         }
                         (_, message) => Silence::Failed(message.to_owned()),

@@ -17,7 +17,7 @@ use holdfast_proto::etcd::etcdserverpb::request_op::Request as Operation;
 use holdfast_proto::etcd::etcdserverpb::{
     Compare, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
-use holdfast_state::{Answer, Reader, Record, View};
+use holdfast_state::{CommandResponse, Reader, Record, View};
 use holdfast_store::auth::registry_guard;
 use holdfast_store::raft::node::{Call, Node};
 use holdfast_store::types::CallError;
@@ -220,7 +220,7 @@ impl Registry {
         tokio::task::yield_now().await;
         let answered = self.node.propose(&call, Op::Txn(request)).await;
         match answered.map_err(error::of_call)? {
-            Answer::Txn(answer) => {
+            CommandResponse::Txn(answer) => {
                 let revision = answer.header.map_or(0, |header| header.revision);
                 Ok(answer.succeeded.then_some(revision))
             }
@@ -230,7 +230,7 @@ impl Registry {
 
     /// The lease for an object that is to be deleted after about `ttl` seconds.
     pub(crate) async fn lease(&self, ttl: i64) -> Result<i64, Status> {
-        let exists = |id| self.reader().leases().term(id).is_some();
+        let exists = |id| self.reader().leases().lease_ttl(id).is_some();
         let grant = |ttl| self.grant(ttl);
         self.leases.get(ttl, self.node.now(), exists, grant).await
     }
@@ -242,7 +242,7 @@ impl Registry {
         let op = Op::LeaseGrant(LeaseGrantRequest { ttl, id });
         let granted = self.node.propose(&self.call(), op).await;
         match granted.map_err(error::of_call)? {
-            Answer::LeaseGrant(granted) => Ok(granted.id),
+            CommandResponse::LeaseGrant(granted) => Ok(granted.id),
             _ => Err(error::broken()),
         }
     }

@@ -1,4 +1,4 @@
-# `kubectl apply`, `diff`, `replace` and `edit`: what is written in files, kept in the server.
+# `kubectl apply`, `diff`, `replace` and `edit`.
 
 - name: new, unchanged and changed
   files: &web
@@ -51,7 +51,7 @@
   - run: apply -f web2.yaml
     out: deployment.apps/web unchanged
 
-- name: what others have set stays
+- name: fields set by other clients are kept
   files: *web
   steps:
   - run: apply -f web.yaml
@@ -65,7 +65,7 @@
   - run: get deployment web -o jsonpath='{.metadata.labels} {.spec.replicas} {.spec.template.spec.containers[0].env[*].name}'
     out: '{"app":"web","other":"kept"} 2 A B C'
 
-- name: the annotation of what was applied
+- name: the last-applied annotation
   steps:
   - run: apply -f -
     stdin: '{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"one"},"data":{"a":"b"}}'
@@ -96,7 +96,7 @@
         }
       }
 
-- name: apply of what was created without it
+- name: apply to an object created without it
   steps:
   - run: create configmap one --from-literal=a=b
   - run: apply -f -
@@ -112,7 +112,7 @@
   - run: get configmap two -o jsonpath='{.data}'
     out: '{"c":"d"}'
 
-- name: several objects, and a part of them changed
+- name: several objects, some of them changed
   files:
     all.yaml: |
       apiVersion: v1
@@ -146,7 +146,7 @@
   - run: get service two -o jsonpath='{range .spec.ports[*]}{.name}={.port} {.targetPort} {.protocol};{end}'
     out: http=80 80 TCP;https=443 443 TCP;
 
-- name: a namespace and what is in it
+- name: a namespace and its contents
   steps:
   - run: apply -f -
     stdin: &inside |
@@ -171,7 +171,7 @@
     err: |
       error: the namespace from the provided object "$NS-inside" does not match the namespace "$NS". You must pass '--namespace=$NS-inside' to perform this operation.
 
-- name: a field that must not change
+- name: an immutable field
   files: *web
   steps:
   - run: apply -f web.yaml
@@ -214,7 +214,7 @@
   - run: get configmaps -l set -o name
     out: configmap/keep
 
-- name: apply --force where patching is refused
+- name: apply --force when the patch is rejected
   steps:
   - run: create -f -
     stdin: |
@@ -235,7 +235,7 @@
   - run: get configmap stone -o jsonpath='{.data}'
     out: '{"a":"c"}'
 
-- name: a customization
+- name: a kustomization
   files:
     kustomization.yaml: |
       namePrefix: pre-
@@ -314,7 +314,7 @@
   - run: get deployment web -o jsonpath='{.metadata.generation}'
     out: '1'
 
-- name: diff shows secrets masked
+- name: diff masks secrets
   steps:
   - run: create secret generic door --from-literal=key=open --save-config
   - run: diff -f -
@@ -348,7 +348,7 @@
   - run: get configmap one -o jsonpath='{.data}'
     out: '{"c":"d"}'
 
-- name: replace with an old revision
+- name: replace with a stale resourceVersion
   steps:
   - run: create configmap one --from-literal=a=b
   - run: replace -f -
@@ -360,7 +360,7 @@
     exit: 1
     err: '/Error from server \(Conflict\): error when replacing "STDIN": Operation cannot be fulfilled on configmaps "one": Precondition failed: UID in precondition: 00000000-0000-0000-0000-000000000000, UID in object meta: .*/'
 
-- name: replace of one part
+- name: replace a subresource
   steps:
   - run: create deployment web --image=nginx --replicas=3
   - run: replace --subresource=scale -f -
@@ -423,7 +423,7 @@
   - run: get deployment web -o jsonpath='{.status}'
     out: '{"replicas":3}'
 
-- name: edit that is refused
+- name: a rejected edit
   steps:
   - run: create deployment web --image=nginx
   - run: edit deployment web -o json
@@ -434,7 +434,7 @@
       A copy of your changes has been stored to "<any>"
       error: Edit cancelled, no valid changes were saved.
 
-- name: edit makes an object
+- name: edit creates an object
   files:
     one.yaml: |
       apiVersion: v1
@@ -448,7 +448,7 @@
   - run: get configmap one -o jsonpath='{.data.a}'
     out: c
 
-- name: what is read can be applied and replaced without a change
+- name: get output can be applied and replaced without a change
   files:
     objects.yaml: |
       apiVersion: v1

@@ -1,4 +1,4 @@
-//! Cases as they are written in the files.
+//! The test case file format.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -9,7 +9,7 @@ use serde::Deserialize;
 #[serde(deny_unknown_fields)]
 pub(crate) struct Case {
     pub(crate) name: String,
-    /// The name of the file that the case is from.
+    /// The stem of the file that defines the case.
     #[serde(skip)]
     topic: String,
     #[serde(default)]
@@ -44,47 +44,50 @@ impl Case {
     }
 }
 
-/// The cases of all files, in the order of their names.
+/// Loads the cases of all files, ordered by file name.
 pub(crate) fn all() -> Vec<Case> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("api/kubectl");
-    let files = std::fs::read_dir(folder).unwrap();
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("api/kubectl");
+    let files = std::fs::read_dir(dir).unwrap();
     let paths = files.map(|file| file.unwrap().path());
     let mut paths: Vec<_> = paths
-        .filter(|path| path.extension().is_some_and(|ending| ending == "yaml"))
+        .filter(|path| {
+            path.extension()
+                .is_some_and(|extension| extension == "yaml")
+        })
         .collect();
     paths.sort();
     let mut titles = BTreeSet::new();
     let mut cases = Vec::new();
     for path in paths {
         let text = std::fs::read_to_string(&path).unwrap();
-        let of_file: Vec<Case> = serde_saphyr::from_str(&text)
+        let file_cases: Vec<Case> = serde_saphyr::from_str(&text)
             .unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         let topic = path.file_stem().unwrap().to_str().unwrap();
-        for mut case in of_file {
+        for mut case in file_cases {
             topic.clone_into(&mut case.topic);
             let title = case.title();
-            assert!(titles.insert(title.clone()), "two cases are {title:?}");
+            assert!(titles.insert(title.clone()), "duplicate case {title:?}");
             cases.push(case);
         }
     }
     cases
 }
 
-/// Splits a command line into words, with the rules of a shell for quotes and backslashes.
+/// Splits a command line into words, handling quotes and backslashes like a shell.
 pub(crate) fn words(line: &str) -> Vec<String> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
     let mut quote = None;
     let mut rest = line.chars();
-    while let Some(letter) = rest.next() {
-        match (quote, letter) {
+    while let Some(character) = rest.next() {
+        match (quote, character) {
             (None, ' ' | '\n') => words.extend(word.take()),
             (None, '\'' | '"') => {
-                quote = Some(letter);
-                // Two quotes without text are an empty word.
+                quote = Some(character);
+                // An empty pair of quotes is an empty word.
                 word.get_or_insert_default();
             }
-            (Some(open), _) if letter == open => quote = None,
+            (Some(open), _) if character == open => quote = None,
             (None, '\\') => word.get_or_insert_default().extend(rest.next()),
             (Some('"'), '\\') => {
                 let next = rest.next().unwrap_or('\\');
@@ -94,10 +97,10 @@ pub(crate) fn words(line: &str) -> Vec<String> {
                 }
                 word.push(next);
             }
-            _ => word.get_or_insert_default().push(letter),
+            _ => word.get_or_insert_default().push(character),
         }
     }
-    assert!(quote.is_none(), "a quote is open in {line:?}");
+    assert!(quote.is_none(), "unterminated quote in {line:?}");
     words.extend(word);
     words
 }

@@ -1,4 +1,4 @@
-# `kubectl create` with its own subcommands: most of them send protobuf.
+# `kubectl create` and its subcommands, most of which send protobuf.
 
 - name: a namespace
   steps:
@@ -36,7 +36,7 @@
         resourceVersion: "<rv>"
         uid: <uid>
 
-- name: a configmap from files, a folder and an env file
+- name: a configmap from files, a directory and an env file
   files:
     game.properties: |
       enemies=aliens
@@ -100,7 +100,7 @@
       NAME    TYPE               DATA   AGE
       typed   example.com/kind   1      <age>
 
-- name: a secret for a registry of images
+- name: a docker-registry secret
   steps:
   - run: create secret docker-registry puller --docker-server=registry.example.com --docker-username=ann --docker-password=secret --docker-email=ann@example.com
     out: secret/puller created
@@ -111,7 +111,7 @@
   - run: get secret puller -o go-template='{{index .data ".dockerconfigjson" | base64decode}}'
     out: '{"auths":{"registry.example.com":{"username":"ann","password":"secret","email":"ann@example.com","auth":"YW5uOnNlY3JldA=="}}}'
 
-- name: a secret with a certificate
+- name: a TLS secret
   files:
     tls.crt: |
       -----BEGIN CERTIFICATE-----
@@ -324,7 +324,7 @@
   - run: get quota small -o jsonpath='{.spec.hard}'
     out: '{"limits.memory":"1Gi","pods":"2","requests.cpu":"1"}'
 
-- name: a quota whose scope does not fit what it counts
+- name: a quota whose scope does not match its resources
   steps:
   - run: create quota small --hard=services=1 --scopes=NotBestEffort
     exit: 1
@@ -381,7 +381,7 @@
       NAME       TYPE           CLUSTER-IP   EXTERNAL-IP   PORT(S)   AGE   SELECTOR
       balanced   LoadBalancer   <ip>   <pending>     80:<port>/TCP,443:<port>/TCP   <age>   app=balanced
 
-- name: what a service is given by the server
+- name: service fields allocated by the server
   steps:
   - run: create service clusterip inner --tcp=80:8080
     out: service/inner created
@@ -417,7 +417,7 @@
       status:
         loadBalancer: {}
 
-- name: addresses and ports that are taken
+- name: addresses and ports that are already allocated
   steps:
   - run: create service nodeport first --tcp=80 --node-port=30999
     out: service/first created
@@ -466,7 +466,7 @@
   - run: delete priorityclass $NS-high
     out: priorityclass.scheduling.k8s.io "$NS-high" deleted
 
-- name: several objects of one file
+- name: several objects in one file
   steps:
   - run: create -f -
     stdin: |
@@ -504,7 +504,7 @@
       configmap/one created
       serviceaccount/two created
 
-- name: a folder of files
+- name: a directory of files
   files:
     all/a.yaml: |
       apiVersion: v1
@@ -528,7 +528,7 @@
       Error from server (AlreadyExists): error when creating "all/a.yaml": configmaps "a" already exists
       Error from server (AlreadyExists): error when creating "all/b.json": secrets "b" already exists
 
-- name: a name made by the server
+- name: a generated name
   steps:
   - run: create -f -
     stdin: |
@@ -539,7 +539,7 @@
   - run: get configmaps -o jsonpath='{.items[?(@.metadata.generateName=="made-")].metadata.name}'
     out: made-<random>
 
-- name: a bad command line reaches no server
+- name: an invalid command line sends no request
   steps:
   - run: create configmap
     exit: 1
@@ -550,7 +550,7 @@
     exit: 1
     err: 'error: required flag(s) "image" not set'
 
-- name: run makes a pod
+- name: run creates a pod
   steps:
   - run: run web --image=nginx --port=80 --labels=tier=front --env=LEVEL=7
     out: pod/web created
@@ -616,7 +616,7 @@
     exit: 1
     err: 'Error from server (NotFound): deployments.apps "absent" not found'
 
-- name: shapes of a dry run
+- name: dry run modes
   steps:
   - run: create deployment web --image=nginx --dry-run=client -o yaml
     out: |

@@ -1,4 +1,4 @@
-# `kubectl delete` and `kubectl wait`; finalizers, owners and namespaces that end.
+# `kubectl delete` and `kubectl wait`: finalizers, owners and terminating namespaces.
 
 - name: by name
   steps:
@@ -72,7 +72,7 @@
   - run: delete configmap one -o name
     out: configmap/one
 
-- name: kinds given together
+- name: several resources in one command
   steps:
   - run: create configmap one
   - run: create secret generic one
@@ -87,7 +87,7 @@
       configmap "one" deleted from $NS namespace
       secret "one" deleted from $NS namespace
 
-- name: a finalizer keeps an object
+- name: a finalizer blocks deletion
   steps:
   - run: create -f -
     stdin: |
@@ -126,7 +126,7 @@
     - run: patch configmap one --type=json -p '[{"op":"remove","path":"/metadata/finalizers"}]'
     out: configmap "one" deleted from $NS namespace
 
-- name: dependents go in the background
+- name: background deletion of dependents
   files: &owned
     own.gotemplate: '{"metadata":{"ownerReferences":[{"apiVersion":"v1","kind":"ConfigMap","name":"owner","uid":"{{.metadata.uid}}","blockOwnerDeletion":true}]}}'
   steps:
@@ -142,7 +142,7 @@
     eventually: true
     out: ''
 
-- name: dependents go before their owner
+- name: foreground deletion of dependents
   files: *owned
   steps:
   - run: create configmap owner
@@ -179,7 +179,7 @@
   - run: get configmap owned -o jsonpath='{.metadata.name}{.metadata.ownerReferences}'
     out: owned
 
-- name: an owner that never was
+- name: an owner that never existed
   steps:
   - run: create -f -
     stdin: |
@@ -193,7 +193,7 @@
     eventually: true
     out: ''
 
-- name: a pod goes at once, for nothing runs it
+- name: an unscheduled pod is deleted immediately
   steps:
   - run: run one --image=nginx
   - run: delete pod one
@@ -208,7 +208,7 @@
   - run: get pods
     err: No resources found in $NS namespace.
 
-- name: a pod on a node has time to end
+- name: a scheduled pod has a grace period
   steps:
   - run: create -f -
     stdin: |
@@ -235,7 +235,7 @@
   - run: get pod one --ignore-not-found
     out: ''
 
-- name: a deployment is gone with what it owns
+- name: a deployment is deleted with its dependents
   steps:
   - run: create deployment web --image=nginx
   - run: delete deployment web --cascade=foreground
@@ -244,7 +244,7 @@
     exit: 1
     err: 'Error from server (NotFound): deployments.apps "web" not found'
 
-- name: a namespace with what is in it
+- name: a namespace and its contents
   steps:
   - run: create namespace $NS-a
   - run: create configmap one -n $NS-a
@@ -258,7 +258,7 @@
   - run: get configmaps,deployments -n $NS-a -l nothing!=here --field-selector=metadata.name!=kube-root-ca.crt
     err: No resources found in $NS-a namespace.
 
-- name: a namespace that is about to end
+- name: a terminating namespace
   steps:
   - run: create namespace $NS-a
   - run: create -n $NS-a -f -
@@ -278,7 +278,7 @@
   - run: patch configmap one -n $NS-a --type=merge -p '{"metadata":{"finalizers":null}}'
   - run: wait --for=delete namespace/$NS-a --timeout=20s
 
-- name: why a namespace does not end
+- name: conditions of a stuck namespace
   steps:
   - run: create namespace $NS-a
   - run: create -n $NS-a -f -
@@ -293,7 +293,7 @@
   - run: get namespace $NS-a -o jsonpath='{.status.conditions[?(@.type=="NamespaceFinalizersRemaining")].message}'
     out: 'Some content in the namespace has finalizers remaining: example.com/wait in 1 resource instances'
 
-- name: namespaces that stay
+- name: namespaces that cannot be deleted
   steps:
   - run: delete namespace kube-system
     exit: 1
@@ -342,7 +342,7 @@
       ...
       error: timed out waiting for the condition on configmaps/one
 
-- name: wait for an end and for a beginning
+- name: wait for deletion and creation
   steps:
   - run: create configmap one
   - run: wait configmap/one --for=delete --timeout=20s
@@ -363,7 +363,7 @@
       ...
       error: timed out waiting for the condition
 
-- name: a pod that has ended needs no time
+- name: a finished pod has no grace period
   steps:
   - run: create -f -
     stdin: |

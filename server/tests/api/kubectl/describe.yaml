@@ -1,4 +1,4 @@
-# `kubectl describe` of the common kinds, and `kubectl events`.
+# `kubectl describe` for the common resources, and `kubectl events`.
 
 - name: a configmap and a secret
   steps:
@@ -345,7 +345,7 @@
         ----            ----   ---------
         ServiceAccount  robot  $NS
 
-- name: a claim, a volume and a class of storage
+- name: a claim, a volume and a storage class
   files:
     storage.yaml: |
       apiVersion: v1
@@ -420,7 +420,7 @@
           Total:                0
       Events:                   <none>
 
-- name: by a prefix of the name, and nothing found
+- name: by name prefix, and no match
   steps:
   - run: create configmap first-one
   - run: create configmap first-two
@@ -511,7 +511,7 @@
         Warning  Failed  <age> (x3 over <age>)   kubelet  something went wrong
       ...
 
-- name: an event goes with its lease
+- name: an event expires with its lease
   steps:
   - run: create -f -
     stdin: |

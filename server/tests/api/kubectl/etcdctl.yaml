@@ -1,4 +1,4 @@
-# The same objects as keys: etcdctl beside kubectl, on one line of revisions.
+# Objects as etcd keys: etcdctl and kubectl share one revision sequence.
 
 - name: objects are JSON under /registry
   steps:
@@ -14,7 +14,7 @@
   - run: etcdctl get --prefix /registry/configmaps/$NS/
     out: ''
 
-- name: where kinds are kept
+- name: storage keys of resources
   steps:
   - run: create deployment web --image=nginx
   - run: create service clusterip web --tcp=80
@@ -36,7 +36,7 @@
     out: |
       /registry/namespaces/$NS
 
-- name: the revision is the version of the resource
+- name: the revision is the resourceVersion
   steps:
   - run: create configmap one --from-literal=a=b
   - run: get configmap one -o jsonpath='{.metadata.resourceVersion}'
@@ -52,7 +52,7 @@
   - run: get --raw /api/v1/namespaces/$NS/configmaps/one?resourceVersion=$revision
     out: /.*"data".."a"."c"...*/
 
-- name: a watch through etcd sees what kubectl does
+- name: an etcd watch sees kubectl writes
   steps:
   - run: create configmap one
   - run: etcdctl watch --prefix /registry/configmaps/$NS/
@@ -66,7 +66,7 @@
       DELETE
       /registry/configmaps/$NS/one
 
-- name: a change that changes nothing makes no revision
+- name: a no-op update creates no revision
   steps:
   - run: create configmap one --from-literal=a=b
   - run: get configmap one -o jsonpath='{.metadata.resourceVersion}'
@@ -80,7 +80,7 @@
   - run: get configmap one -o jsonpath='{.metadata.resourceVersion}'
     out: $revision
 
-- name: etcdctl does not write behind the back of the server
+- name: etcdctl cannot write under /registry
   steps:
   - run: create configmap one
   - run: etcdctl del /registry/configmaps/$NS/one

@@ -1,8 +1,8 @@
-//! Compares output with what is expected, line by line.
+//! Matches output against an expectation, line by line.
 
 use regex::Regex;
 
-/// Patterns for text that is different each time.
+/// Placeholders for text that varies between runs.
 const PLACEHOLDERS: [(&str, &str); 8] = [
     ("<age>", r"(\d+y)?(\d+d)?(\d+h)?(\d+m)?(\d+s)?"),
     ("<rv>", r"\d+"),
@@ -14,38 +14,40 @@ const PLACEHOLDERS: [(&str, &str); 8] = [
     ("<any>", ".*"),
 ];
 
-/// A line that stands for any number of lines.
+/// A line that matches any number of lines.
 const ANY_LINES: &str = "...";
 
-/// Whether all of the output is as expected. Spaces at the ends of lines, and empty lines at the end, do not count.
-pub(crate) fn is_so(expected: &str, output: &str) -> bool {
+/// Returns whether the whole output matches. Ignores trailing whitespace and trailing empty lines.
+pub(crate) fn output_matches(expected: &str, output: &str) -> bool {
     let expected = lines(expected);
     let output = lines(output);
-    let (mut wanted, mut seen) = (0, 0);
-    // Where the last `...` is, and how far into the output it reaches.
+    let (mut expected_index, mut output_index) = (0, 0);
+    // The index of the last `...`, and how far into the output it extends.
     let mut any: Option<(usize, usize)> = None;
-    while seen < output.len() {
-        match expected.get(wanted) {
+    while output_index < output.len() {
+        match expected.get(expected_index) {
             Some(&ANY_LINES) => {
-                any = Some((wanted, seen));
-                wanted += 1;
+                any = Some((expected_index, output_index));
+                expected_index += 1;
             }
-            Some(line) if pattern(line).is_match(output[seen]) => {
-                wanted += 1;
-                seen += 1;
+            Some(line) if pattern(line).is_match(output[output_index]) => {
+                expected_index += 1;
+                output_index += 1;
             }
-            // Let the last `...` take one more line.
+            // Backtrack: let the last `...` consume one more line.
             _ => match any {
-                Some((place, upto)) => {
-                    any = Some((place, upto + 1));
-                    wanted = place + 1;
-                    seen = upto + 1;
+                Some((wildcard, upto)) => {
+                    any = Some((wildcard, upto + 1));
+                    expected_index = wildcard + 1;
+                    output_index = upto + 1;
                 }
                 None => return false,
             },
         }
     }
-    expected[wanted..].iter().all(|line| *line == ANY_LINES)
+    expected[expected_index..]
+        .iter()
+        .all(|line| *line == ANY_LINES)
 }
 
 fn lines(text: &str) -> Vec<&str> {
@@ -64,25 +66,25 @@ fn pattern(line: &str) -> Regex {
     Regex::new(&format!("^(?:{pattern})$")).unwrap()
 }
 
-/// The pattern for a line that is not itself a pattern.
+/// Converts a literal line with placeholders to a regex.
 fn literal(line: &str) -> String {
     let text = line.trim_start_matches(' ');
     // Indentation must be exact, unlike the space between columns.
     let mut pattern = " ".repeat(line.len() - text.len());
     let mut rest = text;
-    while let Some(letter) = rest.chars().next() {
+    while let Some(character) = rest.chars().next() {
         let found = PLACEHOLDERS
             .iter()
             .find_map(|(name, pattern)| Some((rest.strip_prefix(name)?, *pattern)));
-        if let Some((after, meaning)) = found {
-            pattern += meaning;
+        if let Some((after, replacement)) = found {
+            pattern += replacement;
             rest = after;
         } else if rest.starts_with("  ") {
             pattern += " {2,}";
             rest = rest.trim_start_matches(' ');
         } else {
-            let (letter, after) = rest.split_at(letter.len_utf8());
-            pattern += &regex::escape(letter);
+            let (character, after) = rest.split_at(character.len_utf8());
+            pattern += &regex::escape(character);
             rest = after;
         }
     }
@@ -91,16 +93,16 @@ fn literal(line: &str) -> String {
 
 #[test]
 fn expected_lines_may_contain_patterns_and_gaps() {
-    assert!(is_so("", "\n"));
-    assert!(!is_so("", "a"));
-    assert!(!is_so("a", ""));
-    assert!(is_so("a   b\n", "a      b  \n\n"));
-    assert!(!is_so("a b", "a  b"));
-    assert!(!is_so("  a", "   a"));
-    assert!(is_so("x   <age>", "x     3m20s"));
-    assert!(is_so(r"/a\d+/", "a12"));
-    assert!(!is_so(r"/a\d+/", "a12b"));
-    assert!(is_so("a\n...\nb\n...", "a\nx\nb\ny\nb"));
-    assert!(is_so("...\nb\nc", "b\nb\nc"));
-    assert!(!is_so("...\nb\nc", "b\nb\nc\nd"));
+    assert!(output_matches("", "\n"));
+    assert!(!output_matches("", "a"));
+    assert!(!output_matches("a", ""));
+    assert!(output_matches("a   b\n", "a      b  \n\n"));
+    assert!(!output_matches("a b", "a  b"));
+    assert!(!output_matches("  a", "   a"));
+    assert!(output_matches("x   <age>", "x     3m20s"));
+    assert!(output_matches(r"/a\d+/", "a12"));
+    assert!(!output_matches(r"/a\d+/", "a12b"));
+    assert!(output_matches("a\n...\nb\n...", "a\nx\nb\ny\nb"));
+    assert!(output_matches("...\nb\nc", "b\nb\nc"));
+    assert!(!output_matches("...\nb\nc", "b\nb\nc\nd"));
 }

@@ -1,6 +1,6 @@
-# `kubectl get` in every form of output and with every way to choose.
+# `kubectl get` with every output format and selector.
 
-- name: nothing is there
+- name: no objects
   steps:
   - run: get deployments
     err: No resources found in $NS namespace.
@@ -26,7 +26,7 @@
     exit: 1
     err: 'Error from server (NotFound): namespaces "$NS-absent" not found'
 
-- name: a kind that the server does not have
+- name: an unknown resource
   steps:
   - run: get wonders
     exit: 1
@@ -35,7 +35,7 @@
     exit: 1
     err: 'error: the server doesn''t have a resource type "wonders" in group "example.com"'
 
-- name: forms of output of one object
+- name: output formats for one object
   steps:
   - run: create configmap colours --from-literal=sky=blue
     out: configmap/colours created
@@ -131,7 +131,7 @@
   - run: get configmaps one two -o jsonpath-file=path
     out: '12'
 
-- name: lists of output
+- name: output formats for lists
   steps:
   - run: create serviceaccount one
   - run: create serviceaccount two
@@ -175,7 +175,7 @@
       serviceaccount/one
       serviceaccount/two
 
-- name: several kinds at once
+- name: several resources in one command
   steps:
   - run: create configmap one
   - run: create secret generic two
@@ -296,7 +296,7 @@
       a      1      <age>
       b      1      <age>
 
-- name: pages of a list
+- name: paginated lists
   files: *three
   steps:
   - run: create -f three.yaml
@@ -340,7 +340,7 @@
   - run: get pods --field-selector=spec.nodeName=somewhere
     err: No resources found in $NS namespace.
 
-- name: every namespace
+- name: all namespaces
   steps:
   - run: create namespace $NS-b
   - run: create configmap one
@@ -362,7 +362,7 @@
     exit: 1
     err: 'error: a resource cannot be retrieved by name across all namespaces'
 
-- name: parts of an object
+- name: subresources
   steps:
   - run: create deployment web --image=nginx --replicas=2
   - run: get deployment web --subresource=scale -o jsonpath='{.kind} {.spec.replicas} {.status.replicas} {.status.selector}'
@@ -429,7 +429,7 @@
       b
       c
 
-- name: kinds in each of their names
+- name: all names of a resource
   steps:
   - run: create deployment web --image=nginx
   - run: get deploy -o name
@@ -445,7 +445,7 @@
   - run: get hpa.v1.autoscaling
     err: No resources found in $NS namespace.
 
-- name: an older version of a kind
+- name: an older version of a resource
   steps:
   - run: create deployment web --image=nginx
   - run: autoscale deployment web --min=2 --max=5 --cpu=70%
@@ -482,7 +482,7 @@
   - run: delete --raw /api/v1/namespaces/$NS/configmaps/raw
     out: /\{"kind":"Status",.*"kind":"configmaps".*\}/
 
-- name: every check of health
+- name: every health check
   steps:
   - run: get --raw /livez?verbose
     out: |
@@ -490,7 +490,7 @@
       ...
       livez check passed
 
-- name: tables of kinds that are seldom looked at
+- name: tables of less common resources
   steps:
   - run: create -f -
     stdin: |
@@ -595,7 +595,7 @@
       NAME    ADDRESSTYPE   PORTS   ENDPOINTS             AGE
       slice   IPv4          80      10.1.2.3,10.1.2.4     <age>
 
-- name: tables of what belongs to no namespace
+- name: tables of cluster-scoped resources
   steps:
   - run: create -f -
     stdin: |
@@ -650,7 +650,7 @@
       ingressclass.networking.k8s.io "$NS-class" deleted
       runtimeclass.node.k8s.io "$NS-runtime" deleted
 
-- name: objects that are always there
+- name: bootstrap objects
   steps:
   - run: get namespaces default kube-system kube-public kube-node-lease -o name
     out: |
@@ -668,7 +668,7 @@
       NAME         TYPE        CLUSTER-IP   EXTERNAL-IP   PORT(S)   AGE
       kubernetes   ClusterIP   10.96.0.1    <none>        443/TCP   <age>
 
-- name: where the service of the server leads to
+- name: endpoints of the kubernetes service
   steps:
   - run: get endpointslice kubernetes -n default -o jsonpath='{.addressType} {.ports[0].name}'
     out: IPv4 https

@@ -1,13 +1,13 @@
-//! The real kubectl against the real binary. The commands and their expected output are data: the files
-//! `kubectl/*.yaml`, written from what kube-apiserver 1.37 answers.
+//! Runs the real kubectl against the server binary. The commands and their expected output are in `kubectl/*.yaml`, and
+//! are based on the responses of kube-apiserver 1.37.
 //!
-//! A file is a list of cases. Each case has its own namespace, `$NS`, which is kubectl's default, and its own empty
-//! folder, which is kubectl's home and working directory. So kubectl's caches are empty at the first step and filled
-//! later. All cases share the server: names of cluster-wide objects contain `$NS`.
+//! Each file is a list of cases. Each case has its own namespace, `$NS`, which is kubectl's default, and its own empty
+//! directory, which is kubectl's home and working directory. kubectl's caches are therefore cold at the first step and
+//! warm afterwards. All cases share the server, so names of cluster-scoped objects contain `$NS`.
 //!
 //! ```yaml
-//! - name: what is shown           # CASES=... chooses by the file's name and this one
-//!   files: {one.yaml: ...}        # files in the folder
+//! - name: what is tested          # CASES=... selects by file name and case name
+//!   files: {one.yaml: ...}        # files in the working directory
 //!   steps:                        # the case ends at the first step that fails
 //!   - run: get pods -o name       # arguments of kubectl, or `etcdctl ...`; quotes as in a shell
 //!     stdin: ...
@@ -18,13 +18,13 @@
 //!     err: ...                    # all of stderr; if not given, it must be empty after exit code 0
 //!     eventually: true            # the step is repeated until the output is as expected
 //!     save: name                  # later steps can use stdout as $name
-//!     while:                      # steps that run meanwhile. The outer step is stopped when it has printed `out`,
-//!     - run: delete pod one       # or, with `ends: true`, ends by itself.
+//!     while:                      # concurrent steps. The outer step is killed once it has printed `out`,
+//!     - run: delete pod one       # or, with `ends: true`, must exit by itself.
 //! ```
 //!
-//! Expected output is compared word for word, with these exceptions. Two or more spaces match any two or more, as the
-//! width of columns varies. `<age>`, `<rv>`, `<uid>`, `<time>`, `<ip>`, `<port>`, `<random>` and `<any>` match text
-//! that is different each time. A line between two `/` is a pattern. A line `...` matches any number of lines.
+//! Expected output is compared literally, with these exceptions. A run of two or more spaces matches any such run,
+//! since column widths vary. `<age>`, `<rv>`, `<uid>`, `<time>`, `<ip>`, `<port>`, `<rng>` and `<any>` match text
+//! that varies between runs. A line enclosed in `/` is a regex. The line `...` matches any number of lines.
 
 mod case;
 mod expected;
@@ -38,11 +38,11 @@ use case::Case;
 use holdfast_testkit::{Cluster, free_port};
 use run::Target;
 
-/// Cases at the same time.
+/// Number of cases that run concurrently.
 const WORKERS: usize = 4;
 
-/// The tests of this file need the whole machine: they run one after the other.
-static MACHINE: Mutex<()> = Mutex::new(());
+/// Serializes the tests in this file, each of which needs the whole machine.
+static SERIAL: Mutex<()> = Mutex::new(());
 
 /// Starts a cluster, and returns a follower, or the only member.
 fn start(members: usize) -> (Cluster, Target) {
@@ -61,41 +61,41 @@ fn start(members: usize) -> (Cluster, Target) {
     (cluster, target)
 }
 
-/// Cases that run only if `CASES` chooses them.
+/// Cases that run only if `CASES` selects them.
 const NOT_YET: &str = include_str!("not_yet.txt");
 
 fn is_not_yet(case: &Case) -> bool {
     NOT_YET.lines().any(|title| title == case.title())
 }
 
-/// Runs the chosen cases, and panics with all failures. `share` says which half to run, 0 or 1: each case runs once,
-/// with one node or with three. With `EXPLORE` or `CASES`, all cases run with both.
-fn all_pass(target: &Target, share: usize) {
-    let is_whole = ["CASES", "EXPLORE"]
+/// Runs the selected cases and panics with all failures. `shard` (0 or 1) selects half of the cases, so that each runs
+/// once, on either one node or three. With `EXPLORE` or `CASES` set, every case runs on both.
+fn run_cases(target: &Target, shard: usize) {
+    let run_all = ["CASES", "EXPLORE"]
         .iter()
         .any(|name| std::env::var_os(name).is_some());
-    let chosen = std::env::var("CASES").unwrap_or_default();
+    let filter_text = std::env::var("CASES").unwrap_or_default();
     let cases: Vec<Case> = case::all()
         .into_iter()
-        .filter(|case| case.title().contains(&chosen))
-        .filter(|case| !chosen.is_empty() || !is_not_yet(case))
+        .filter(|case| case.title().contains(&filter_text))
+        .filter(|case| !filter_text.is_empty() || !is_not_yet(case))
         .enumerate()
-        .filter(|(place, _)| is_whole || place % 2 == share)
+        .filter(|(index, _)| run_all || index % 2 == shard)
         .map(|(_, case)| case)
         .collect();
-    assert!(!cases.is_empty(), "no case is called {chosen:?}");
+    assert!(!cases.is_empty(), "no case matches {filter_text:?}");
     let next = AtomicUsize::new(0);
     let failures = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
         for _ in 0..WORKERS {
             scope.spawn(|| {
                 loop {
-                    let place = next.fetch_add(1, Ordering::Relaxed);
-                    let Some(case) = cases.get(place) else {
+                    let index = next.fetch_add(1, Ordering::Relaxed);
+                    let Some(case) = cases.get(index) else {
                         break;
                     };
-                    if let Err(why) = run::run(case, place, target) {
-                        let report = format!("{}\n{why}", case.title());
+                    if let Err(error) = run::run(case, index, target) {
+                        let report = format!("{}\n{error}", case.title());
                         failures.lock().unwrap().push(report);
                     }
                 }
@@ -114,9 +114,11 @@ fn all_pass(target: &Target, share: usize) {
 
 #[test]
 fn kubectl_works_with_one_node() {
-    let _machine = MACHINE.lock().unwrap_or_else(|held| held.into_inner());
+    let _serial = SERIAL
+        .lock()
+        .unwrap_or_else(|poisoned| poisoned.into_inner());
     let (_cluster, target) = start(1);
-    all_pass(&target, 0);
+    run_cases(&target, 0);
     if std::env::var_os("CASES").is_none() {
         table::compare(&case::all(), is_not_yet);
     }
@@ -124,17 +126,19 @@ fn kubectl_works_with_one_node() {
 
 #[test]
 fn kubectl_works_through_a_follower_of_three() {
-    let _machine = MACHINE.lock().unwrap_or_else(|held| held.into_inner());
+    let _serial = SERIAL
+        .lock()
+        .unwrap_or_else(|poisoned| poisoned.into_inner());
     let (_cluster, follower) = start(3);
-    all_pass(&follower, 1);
+    run_cases(&follower, 1);
 }
 
-/// Shows that the cases are right. Only those that need no controller manager can pass.
+/// Validates the cases themselves. Only those that need no controller manager can pass.
 #[test]
 #[ignore = "needs kube-apiserver: make compare-api"]
-fn the_chosen_cases_hold_for_kube_apiserver() {
-    let mut upstream = crate::compared::upstream::Upstream::start();
-    all_pass(
+fn selected_cases_pass_on_kube_apiserver() {
+    let mut upstream = crate::differential::upstream::Upstream::start();
+    run_cases(
         &Target {
             api: std::mem::take(&mut upstream.endpoint),
             etcd: String::new(),

@@ -1,6 +1,6 @@
-# Nodes that nobody runs: made from files, tainted and cordoned like others.
+# Node objects without a kubelet: created from files, tainted and cordoned like real ones.
 
-- name: a node is made and shown
+- name: create and get a node
   files: &node
     node.yaml: |
       apiVersion: v1
@@ -96,7 +96,7 @@
       ...
   - run: delete node $NS-node
 
-- name: pods of a node, and a drain of what nobody owns
+- name: pods of a node, and draining unmanaged pods
   files: *node
   steps:
   - run: create -f node.yaml
@@ -119,7 +119,7 @@
     err: /Warning. Immediate deletion.*/
   - run: delete node $NS-node
 
-- name: a drain by evictions
+- name: drain with evictions
   files: *node
   steps:
   - run: create -f node.yaml

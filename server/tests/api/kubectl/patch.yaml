@@ -16,7 +16,7 @@
   - run: patch deployment web -p '{"spec":{"template":{"spec":{"containers":[{"name":"nginx","image":"nginx:1.27"}]}}}}'
     out: deployment.apps/web patched (no change)
 
-- name: a strategic patch that sets an order, and one that keeps keys
+- name: a strategic patch with setElementOrder and retainKeys
   steps:
   - run: create deployment web --image=nginx --image=busybox
   - run: patch deployment web -p '{"spec":{"template":{"spec":{"$setElementOrder/containers":[{"name":"busybox"},{"name":"nginx"}],"containers":[{"name":"nginx","image":"nginx:1"}]}}}}'
@@ -97,7 +97,7 @@
     exit: 1
     err: 'error: must specify --patch or --patch-file containing the contents of the patch'
 
-- name: a patch with a value of another type
+- name: a patch with a value of the wrong type
   steps:
   - run: run one --image=nginx
   - run: patch pod one -p '{"metadata":{"labels":"x"}}'
@@ -123,7 +123,7 @@
   - run: patch -f one.yaml --local -p '{"data":{"c":"3"}}' -o jsonpath='{.data}'
     out: '{"a":"1","c":"3"}'
 
-- name: patches of parts
+- name: patches of subresources
   steps:
   - run: create deployment web --image=nginx --replicas=2
   - run: patch deployment web --subresource=status --type=merge -p '{"spec":{"replicas":9},"status":{"replicas":2,"readyReplicas":1}}'
@@ -142,7 +142,7 @@
     exit: 1
     err: '/(error: .*|Error from server \(NotFound\): the server could not find the requested resource)/'
 
-- name: a patch with a revision
+- name: a patch with a resourceVersion
   steps:
   - run: create configmap one
   - run: patch configmap one --type=merge -p '{"metadata":{"resourceVersion":"1"},"data":{"a":"b"}}'
@@ -152,7 +152,7 @@
     exit: 1
     err: 'Error from server (NotFound): configmaps "absent" not found'
 
-- name: a patch that would break the object
+- name: a patch that would make the object invalid
   steps:
   - run: create deployment web --image=nginx
   - run: patch deployment web -p '{"spec":{"replicas":-1}}'
@@ -198,7 +198,7 @@
     exit: 1
     err: 'Error from server (Conflict): Operation cannot be fulfilled on configmaps "one": the object has been modified; please apply your changes to the latest version and try again'
 
-- name: labels of many
+- name: labels on several objects
   steps:
   - run: create secret generic one
   - run: create secret generic two

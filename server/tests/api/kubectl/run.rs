@@ -1,4 +1,4 @@
-//! Runs a case, and reports what was not as expected.
+//! Runs a case and reports mismatches.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -11,49 +11,49 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use super::case::{Case, Step, words};
-use super::expected::is_so;
+use super::expected::output_matches;
 
-/// How long a test waits for something that must happen.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// How long to wait for an expected condition.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How long a command may take.
-const LIMIT: Duration = Duration::from_secs(60);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long to wait for the first output of a command.
-const BEGINNING: Duration = Duration::from_secs(2);
+const FIRST_OUTPUT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The server under test.
 pub(crate) struct Target {
-    /// Where the resource API listens.
+    /// The address of the Kubernetes API.
     pub(crate) api: String,
-    /// Where clients of etcd are served.
+    /// The address of the etcd API.
     pub(crate) etcd: String,
-    /// The certificates with which they may read objects.
+    /// The directory with the certificates that let etcd clients read objects.
     pub(crate) pki: PathBuf,
 }
 
-/// A case that runs.
+/// A running case.
 struct Run<'a> {
     target: &'a Target,
     namespace: String,
-    folder: TempDir,
-    /// What steps have saved, by name.
+    dir: TempDir,
+    /// Values saved by earlier steps, by name.
     saved: Vec<(String, String)>,
 }
 
-/// A command that runs; killed when dropped.
+/// A running command. Killed on drop.
 struct Running {
     child: Child,
     out: Output,
     err: Output,
 }
 
-/// A file that takes what a command prints.
+/// A file that captures a command's output.
 struct Output(File);
 
 /// The result of a command.
 struct Outcome {
-    /// None if it did not end by itself.
+    /// `None` if the command had to be killed.
     exit: Option<i32>,
     out: String,
     err: String,
@@ -63,9 +63,9 @@ struct Outcome {
 pub(crate) fn run(case: &Case, number: usize, target: &Target) -> Result<(), String> {
     let mut run = Run {
         target,
-        // All names have the same length, and so have the columns that contain them.
+        // All namespaces have the same length, so column widths are stable.
         namespace: format!("case-{number:03}"),
-        folder: tempfile::tempdir().unwrap(),
+        dir: tempfile::tempdir().unwrap(),
         saved: Vec::new(),
     };
     run.prepare(case)?;
@@ -74,7 +74,7 @@ pub(crate) fn run(case: &Case, number: usize, target: &Target) -> Result<(), Str
 
 impl Run<'_> {
     fn prepare(&self, case: &Case) -> Result<(), String> {
-        let home = self.folder.path();
+        let home = self.dir.path();
         let config = json!({
             "apiVersion": "v1",
             "kind": "Config",
@@ -84,15 +84,18 @@ impl Run<'_> {
         });
         self.write(home.join(".kube/config"), &config.to_string());
         for (name, text) in &case.files {
-            self.write(home.join(name), &self.filled(text));
+            self.write(home.join(name), &self.expand(text));
         }
         let namespace = json!({"metadata": {"name": self.namespace}}).to_string();
         let headers = [("content-type", "application/json")];
         let path = "/api/v1/namespaces";
-        let answer = http::call(&self.target.api, "POST", path, &headers, &namespace);
-        match answer.status {
+        let response = http::call(&self.target.api, "POST", path, &headers, &namespace);
+        match response.status {
             201 => Ok(()),
-            _ => Err(format!("its namespace was not made: {}\n", answer.body)),
+            _ => Err(format!(
+                "failed to create the namespace: {}\n",
+                response.body
+            )),
         }
     }
 
@@ -105,8 +108,8 @@ impl Run<'_> {
         format!("http://{}", self.target.api)
     }
 
-    /// A text of the case, with names such as `$NS` replaced by their values.
-    fn filled(&self, text: &str) -> String {
+    /// Expands variables such as `$NS` in a string of the case.
+    fn expand(&self, text: &str) -> String {
         let saved = self.saved.iter();
         let text = saved.fold(text.to_owned(), |text, (name, value)| {
             text.replace(&format!("${name}"), value)
@@ -118,16 +121,16 @@ impl Run<'_> {
     fn step(&mut self, step: &Step) -> Result<(), String> {
         let mut attempt = || {
             let outcome = match step.meanwhile.as_slice() {
-                [] => self.start(step).end(LIMIT),
-                meanwhile => self.start_and_do(step, meanwhile)?,
+                [] => self.start(step).finish(COMMAND_TIMEOUT),
+                meanwhile => self.run_concurrently(step, meanwhile)?,
             };
-            match self.complaint(step, &outcome) {
+            match self.mismatch(step, &outcome) {
                 None => Ok(outcome),
-                Some(complaint) => Err(self.report(step, &complaint, &outcome)),
+                Some(mismatch) => Err(self.report(step, &mismatch, &outcome)),
             }
         };
         let outcome = if step.eventually {
-            retry(PATIENCE, attempt)?
+            retry(WAIT_TIMEOUT, attempt)?
         } else {
             attempt()?
         };
@@ -139,13 +142,13 @@ impl Run<'_> {
     }
 
     fn start(&self, step: &Step) -> Running {
-        let home = self.folder.path();
-        let mut words = words(&self.filled(&step.run));
+        let home = self.dir.path();
+        let mut words = words(&self.expand(&step.run));
         let is_etcdctl = words.first().is_some_and(|word| word == "etcdctl");
         let mut command = if is_etcdctl {
             words.remove(0);
             let mut command = Command::new(holdfast_testkit::tool("etcdctl"));
-            command.args(crate::shared::etcdctl_flags(
+            command.args(crate::harness::etcdctl_flags(
                 &self.target.etcd,
                 &self.target.pki,
             ));
@@ -153,9 +156,9 @@ impl Run<'_> {
         } else {
             Command::new(holdfast_testkit::tool("kubectl"))
         };
-        // A file, unlike a pipe, takes the whole text before the command reads.
+        // Unlike a pipe, a file can hold all input before the command starts reading.
         let stdin = Output::new();
-        let text = self.filled(&step.stdin);
+        let text = self.expand(&step.stdin);
         stdin.0.write_all_at(text.as_bytes(), 0).unwrap();
         let (out, err) = (Output::new(), Output::new());
         command
@@ -164,12 +167,12 @@ impl Run<'_> {
             .env("PATH", std::env::var_os("PATH").unwrap_or_default())
             .env("HOME", home)
             .env("TMPDIR", home)
-            // A short run of a program in Go takes a third less CPU with these.
+            // These settings save a third of the CPU time of a short-lived Go program.
             .envs([("GOGC", "off"), ("GOMAXPROCS", "1")])
             .envs(
                 step.env
                     .iter()
-                    .map(|(name, value)| (name, self.filled(value))),
+                    .map(|(name, value)| (name, self.expand(value))),
             )
             .current_dir(home)
             .stdin(stdin.stdio())
@@ -179,61 +182,66 @@ impl Run<'_> {
         Running { child, out, err }
     }
 
-    /// Starts a step, and runs other steps meanwhile.
-    fn start_and_do(&mut self, step: &Step, meanwhile: &[Step]) -> Result<Outcome, String> {
+    /// Starts a step and runs other steps while it is running.
+    fn run_concurrently(&mut self, step: &Step, meanwhile: &[Step]) -> Result<Outcome, String> {
         let mut running = self.start(step);
-        running.wait(BEGINNING, |running| !running.out.text().is_empty());
+        running.wait(FIRST_OUTPUT_TIMEOUT, |running| {
+            !running.out.text().is_empty()
+        });
         for other in meanwhile {
             self.step(other)?;
         }
         if step.ends {
-            return Ok(running.end(PATIENCE));
+            return Ok(running.finish(WAIT_TIMEOUT));
         }
-        let expected = self.filled(step.out.as_deref().unwrap_or_default());
-        let is_seen = running.wait(PATIENCE, |running| is_so(&expected, &running.out.text()));
-        let mut outcome = running.end(Duration::ZERO);
+        let expected = self.expand(step.out.as_deref().unwrap_or_default());
+        let is_seen = running.wait(WAIT_TIMEOUT, |running| {
+            output_matches(&expected, &running.out.text())
+        });
+        let mut outcome = running.finish(Duration::ZERO);
         if is_seen {
             outcome.exit = Some(step.exit);
         }
         Ok(outcome)
     }
 
-    /// What is not as expected.
-    fn complaint(&self, step: &Step, outcome: &Outcome) -> Option<String> {
+    /// Describes how the outcome differs from the expectation, if it does.
+    fn mismatch(&self, step: &Step, outcome: &Outcome) -> Option<String> {
         let Some(exit) = outcome.exit else {
-            return Some("it did not end".to_owned());
+            return Some("the command timed out".to_owned());
         };
         if exit != step.exit {
             return Some(format!("exit code {exit}, not {}", step.exit));
         }
-        let expected = step.out.as_deref().map(|out| self.filled(out));
-        if let Some(expected) = expected.filter(|expected| !is_so(expected, &outcome.out)) {
-            return Some(format!("another stdout than\n{}", indented(&expected)));
+        let expected = step.out.as_deref().map(|out| self.expand(out));
+        if let Some(expected) = expected.filter(|expected| !output_matches(expected, &outcome.out))
+        {
+            return Some(format!("expected stdout:\n{}", indented(&expected)));
         }
         let silent = (exit == 0).then_some("");
         let expected = step.err.as_deref().or(silent);
-        let expected = expected.map(|err| self.filled(err));
-        let other = expected.filter(|expected| !is_so(expected, &outcome.err));
-        other.map(|expected| format!("another stderr than\n{}", indented(&expected)))
+        let expected = expected.map(|err| self.expand(err));
+        let other = expected.filter(|expected| !output_matches(expected, &outcome.err));
+        other.map(|expected| format!("expected stderr:\n{}", indented(&expected)))
     }
 
-    fn report(&self, step: &Step, complaint: &str, outcome: &Outcome) -> String {
+    fn report(&self, step: &Step, mismatch: &str, outcome: &Outcome) -> String {
         format!(
             "  $ {}\n  {}\n  stdout:\n{}\n  stderr:\n{}\n",
-            self.filled(&step.run),
-            complaint,
+            self.expand(&step.run),
+            mismatch,
             indented(&outcome.out),
             indented(&outcome.err)
         )
     }
 }
 
-/// Removes the warnings that kube-apiserver does not give: that a kind has no effect here yet.
-fn without_own_warnings(text: &str) -> String {
+/// Removes Holdfast's "has no effect yet" warnings, which kube-apiserver does not send.
+fn strip_no_effect_warnings(text: &str) -> String {
     let lines = text.split_inclusive('\n');
-    let is_own =
+    let is_no_effect =
         |line: &&str| line.starts_with("Warning: ") && line.contains(" has no effect yet: ");
-    lines.filter(|line| !is_own(line)).collect()
+    lines.filter(|line| !is_no_effect(line)).collect()
 }
 
 fn indented(text: &str) -> String {
@@ -243,32 +251,32 @@ fn indented(text: &str) -> String {
 }
 
 impl Running {
-    /// Waits until a condition holds; false if the time is over, or the command has ended.
-    fn wait(&mut self, time: Duration, is_so: impl Fn(&Self) -> bool) -> bool {
-        let done = retry(time, || {
-            let has_ended = self.child.try_wait().unwrap().is_some();
-            let holds = is_so(self);
-            (holds || has_ended).then_some(holds)
+    /// Waits until a condition holds. Returns false on timeout or if the command exits first.
+    fn wait(&mut self, timeout: Duration, condition: impl Fn(&Self) -> bool) -> bool {
+        let done = retry(timeout, || {
+            let has_exited = self.child.try_wait().unwrap().is_some();
+            let holds = condition(self);
+            (holds || has_exited).then_some(holds)
         });
         done.unwrap_or(false)
     }
 
-    /// Waits until the command ends, and kills it after this time.
-    fn end(mut self, time: Duration) -> Outcome {
-        self.wait(time, |_| false);
+    /// Waits for the command to exit, and kills it after `timeout`.
+    fn finish(mut self, timeout: Duration) -> Outcome {
+        self.wait(timeout, |_| false);
         let status = self.child.try_wait().unwrap();
         Outcome {
-            // A command that a signal ended has no exit code. No case expects -1.
+            // A command killed by a signal has no exit code. No case expects -1.
             exit: status.map(|status| status.code().unwrap_or(-1)),
             out: self.out.text(),
-            err: without_own_warnings(&self.err.text()),
+            err: strip_no_effect_warnings(&self.err.text()),
         }
     }
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // The command may have ended already.
+        // The command may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -283,7 +291,7 @@ impl Output {
         self.0.try_clone().unwrap().into()
     }
 
-    /// The whole content. It is read at an offset, as the command uses the file's own position.
+    /// Returns the whole content. Uses a positional read, because the command shares the file offset.
     fn text(&self) -> String {
         let length = self.0.metadata().unwrap().len();
         let mut bytes = vec![0; usize::try_from(length).unwrap()];

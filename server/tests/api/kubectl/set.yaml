@@ -119,7 +119,7 @@
     exit: 1
     err: 'error: The --replicas=COUNT flag is required, and COUNT must be greater than or equal to 0'
 
-- name: scale of other kinds
+- name: scale of other resources
   files:
     set.yaml: |
       apiVersion: apps/v1
@@ -222,7 +222,7 @@
   - run: rollout status deployment web
     out: deployment "web" successfully rolled out
 
-- name: rollout status that runs out of time
+- name: rollout status times out
   steps:
   - run: create deployment web --image=nginx
   - run: rollout status deployment web --timeout=3s
@@ -236,7 +236,7 @@
     exit: 1
     err: 'error: deployment "web" exceeded its progress deadline'
 
-- name: rollout status of other kinds
+- name: rollout status of other resources
   files:
     sets.yaml: |
       apiVersion: apps/v1

@@ -1,12 +1,12 @@
-//! The table of docs/resource-api.md that says what kubectl can do: made from the cases, once they have passed.
+//! Generates the kubectl support table in docs/resource-api.md from the cases, once they have passed.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::case::{Case, words};
 
-/// Commands that need nodes: this server has none and refuses them, as the cases show.
-const NEVER: [&str; 3] = ["exec", "logs", "top"];
+/// Commands that need a kubelet. The server has no nodes and rejects them, as the cases verify.
+const UNSUPPORTED: [&str; 3] = ["exec", "logs", "top"];
 
 const BEGIN: &str = "<!-- made by tests/api/kubectl -->\n";
 const END: &str = "<!-- end -->\n";
@@ -15,24 +15,24 @@ const END: &str = "<!-- end -->\n";
 struct Row {
     works: usize,
     not_yet: Vec<String>,
-    is_refused: bool,
+    is_unsupported: bool,
 }
 
-/// Panics if the documentation differs from the cases. All cases have passed, except those that `is_not_yet` names.
-/// With `UPDATE_DOCS=1`, it changes the documentation instead.
+/// Panics if the documentation is out of date with the cases, or updates it if `UPDATE_DOCS=1`. Assumes that all cases
+/// have passed, except those for which `is_not_yet` returns true.
 pub(crate) fn compare(cases: &[Case], is_not_yet: impl Fn(&Case) -> bool) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/resource-api.md");
     let text = std::fs::read_to_string(&path).unwrap();
     let (before, rest) = text.split_once(BEGIN).unwrap();
-    let (held, after) = rest.split_once(END).unwrap();
+    let (documented, after) = rest.split_once(END).unwrap();
     let table = table(cases, is_not_yet);
     if std::env::var_os("UPDATE_DOCS").is_some() {
         std::fs::write(&path, format!("{before}{BEGIN}{table}{END}{after}")).unwrap();
         return;
     }
     assert_eq!(
-        held, table,
-        "docs/resource-api.md is not what the cases show: UPDATE_DOCS=1 changes it"
+        documented, table,
+        "docs/resource-api.md is out of date: run with UPDATE_DOCS=1 to update it"
     );
 }
 
@@ -41,7 +41,7 @@ fn table(cases: &[Case], is_not_yet: impl Fn(&Case) -> bool) -> String {
     for case in cases {
         let commands = commands(case);
         if is_not_yet(case) {
-            // The last command is what the case is about.
+            // The last command is the one under test.
             if let Some(command) = commands.last() {
                 let row = rows.entry(command.clone()).or_default();
                 row.not_yet.push(case.name.clone());
@@ -53,7 +53,7 @@ fn table(cases: &[Case], is_not_yet: impl Fn(&Case) -> bool) -> String {
             if !counted.contains(&command) {
                 let row = rows.entry(command.clone()).or_default();
                 row.works += 1;
-                row.is_refused = NEVER.contains(&command.as_str());
+                row.is_unsupported = UNSUPPORTED.contains(&command.as_str());
                 counted.push(command);
             }
         }
@@ -61,7 +61,7 @@ fn table(cases: &[Case], is_not_yet: impl Fn(&Case) -> bool) -> String {
     let mut table =
         "| command | works: cases that pass | not yet | never |\n|---|---|---|---|\n".to_owned();
     for (command, row) in rows {
-        let (works, never) = if row.is_refused {
+        let (works, never) = if row.is_unsupported {
             (String::new(), "refused: there are no nodes")
         } else {
             (row.works.to_string(), "")
@@ -72,13 +72,13 @@ fn table(cases: &[Case], is_not_yet: impl Fn(&Case) -> bool) -> String {
     table
 }
 
-/// The commands of a case in their order, with those of `while` steps.
+/// Returns the commands of a case in order, including those of `while` steps.
 fn commands(case: &Case) -> Vec<String> {
     let steps = case.steps.iter();
     let steps = steps.flat_map(|step| std::iter::once(step).chain(&step.meanwhile));
     let commands = steps.filter_map(|step| {
         let command = words(&step.run).into_iter().next()?;
-        if NEVER.contains(&command.as_str()) {
+        if UNSUPPORTED.contains(&command.as_str()) {
             assert_ne!(step.exit, 0, "{}: {command} needs nodes", case.title());
         }
         Some(command)

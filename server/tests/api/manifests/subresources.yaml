@@ -1,4 +1,4 @@
-# Objects of kinds that have subresources and appear in no other manifest, with their collections.
+# Objects of resources that have subresources but appear in no other manifest, with their collection paths.
 - - /apis/resource.k8s.io/v1/namespaces/one/resourceclaims
   - {metadata: {name: one}, spec: {devices: {requests: [{name: r, exactly: {deviceClassName: c}}]}}}
 - - /apis/storage.k8s.io/v1/volumeattachments

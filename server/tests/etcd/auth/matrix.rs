@@ -1,4 +1,4 @@
-//! Who may call what: every RPC of the table, by every kind of user, on Holdfast and on the real etcd.
+//! The authorization matrix: every RPC, called by every kind of user, on Holdfast and on the real etcd.
 
 use std::time::Duration;
 
@@ -30,21 +30,21 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message;
 use serde_json::json;
 
-use super::{CHEAP, PASSWORD, add_user, base64, done, enable, log_in};
+use super::{LOW_BCRYPT_COST, PASSWORD, add_user, base64, enable_auth, log_in, send_ok};
 
-/// The users, after nobody and one with a token that nobody gave out.
+/// The real users. Two more callers come first: one without credentials and one with an invalid token.
 const USERS: [&str; 6] = ["idle", "reader", "writer", "owner", "part", "root"];
 
-/// A lease with a key that some may read and write, and one with a key that only root may see.
+/// A lease with a key that some users can read and write, and one with a key that only root can see.
 const LEASE: i64 = 0x4d;
 const SECRET_LEASE: i64 = 0x4e;
 
-/// How a call ended.
+/// The result of a call.
 #[derive(Debug, PartialEq, Eq)]
 struct Outcome {
     code: String,
-    text: String,
-    has_answer: bool,
+    message_text: String,
+    has_response: bool,
 }
 
 type Connection = http2::SendRequest<Full<Bytes>>;
@@ -57,7 +57,7 @@ async fn connect(endpoint: &str) -> Connection {
     requests
 }
 
-/// Makes a call with one message. Of a stream, only the first answer counts.
+/// Makes a call with a single request message. For a stream, only the first response is used.
 async fn call(to: &mut Connection, rpc: Rpc, token: &str, message: &[u8]) -> Outcome {
     let request_bytes = message.escape_ascii().to_string();
     let length = u32::try_from(message.len()).unwrap().to_be_bytes();
@@ -70,31 +70,31 @@ async fn call(to: &mut Connection, rpc: Rpc, token: &str, message: &[u8]) -> Out
     }
     let request = request.body(Full::from(body)).unwrap();
     let response = to.send_request(request).await.unwrap();
-    let said = |headers: &HeaderMap, name: &str| {
+    let header_value = |headers: &HeaderMap, name: &str| {
         let value = headers.get(name);
         value.map_or_else(String::new, |value| value.to_str().unwrap().to_owned())
     };
     let mut end = response.headers().clone();
     let mut body = response.into_body();
-    let mut has_answer = false;
+    let mut has_response = false;
     loop {
         let frame = tokio::time::timeout(Duration::from_secs(30), body.frame());
         let Ok(frame) = frame.await else {
-            panic!("no answer to {rpc:?} in time: {request_bytes:?}");
+            panic!("timed out waiting for {rpc:?}: {request_bytes:?}");
         };
         let Some(frame) = frame else { break };
         match frame.unwrap().into_data() {
             Ok(data) if data.is_empty() => {}
             Ok(data) => {
-                has_answer = true;
+                has_response = true;
                 if rpc == Rpc::Watch {
-                    let answer = WatchResponse::decode(&data[5..]).unwrap();
-                    let text = answer.cancel_reason;
-                    let code = format!("canceled: {}", answer.canceled);
+                    let response = WatchResponse::decode(&data[5..]).unwrap();
+                    let message_text = response.cancel_reason;
+                    let code = format!("canceled: {}", response.canceled);
                     return Outcome {
                         code,
-                        text,
-                        has_answer,
+                        message_text,
+                        has_response,
                     };
                 }
                 if rpc.kind() == "server_stream" {
@@ -109,9 +109,9 @@ async fn call(to: &mut Connection, rpc: Rpc, token: &str, message: &[u8]) -> Out
         }
     }
     Outcome {
-        code: said(&end, "grpc-status"),
-        text: said(&end, "grpc-message"),
-        has_answer,
+        code: header_value(&end, "grpc-status"),
+        message_text: header_value(&end, "grpc-message"),
+        has_response,
     }
 }
 
@@ -156,7 +156,7 @@ fn watch(key: &'static str, end: &'static str) -> WatchRequest {
     }
 }
 
-/// All requests for an RPC. `caller` is part of names that must be free, and `number` of a lease.
+/// Returns all requests for an RPC. `caller` makes new names unique, and `number` does the same for lease IDs.
 fn requests(rpc: Rpc, caller: &str, number: i64) -> Vec<Vec<u8>> {
     fn all<M: Message>(messages: impl IntoIterator<Item = M>) -> Vec<Vec<u8>> {
         let messages = messages.into_iter();
@@ -210,7 +210,7 @@ fn requests(rpc: Rpc, caller: &str, number: i64) -> Vec<Vec<u8>> {
         Rpc::DeleteRange => all([
             delete("a/none", ""),
             delete("a/n", "a/o"),
-            // Beyond what anybody but root may write; no key is there.
+            // Extends beyond what any user but root can write. The range is empty.
             delete("a/zz", "b/"),
             DeleteRangeRequest {
                 prev_kv: true,
@@ -277,7 +277,7 @@ fn requests(rpc: Rpc, caller: &str, number: i64) -> Vec<Vec<u8>> {
         Rpc::LeaseKeepAlive => {
             all([LEASE, SECRET_LEASE, 99_999].map(|id| LeaseKeepAliveRequest { id }))
         }
-        // A learner does not count for the quorum, so the cluster goes on.
+        // A learner does not count toward the quorum, so the cluster stays available.
         Rpc::MemberAdd => all([MemberAddRequest {
             peer_urls: vec!["http://127.0.0.1:1".to_owned()],
             is_learner: true,
@@ -356,7 +356,7 @@ fn requests(rpc: Rpc, caller: &str, number: i64) -> Vec<Vec<u8>> {
             value: "me".into(),
         }]),
         Rpc::Resign => all([ResignRequest { leader: leader() }]),
-        // These need nothing.
+        // These take an empty request.
         Rpc::MemberList
         | Rpc::LeaseLeases
         | Rpc::Status
@@ -375,15 +375,15 @@ fn requests(rpc: Rpc, caller: &str, number: i64) -> Vec<Vec<u8>> {
     }
 }
 
-/// Makes users, keys and leases, the same on both servers, and logs everybody in.
+/// Creates the same users, keys and leases on a server, and returns a token for each caller.
 fn prepare(endpoint: &str) -> Vec<String> {
     let put = |key: String, lease: i64| {
         let request = json!({"key": base64(&key), "value": "", "lease": lease.to_string()});
-        done(endpoint, "", "kv/put", request);
+        send_ok(endpoint, "", "kv/put", request);
     };
     let grant = |id: i64| {
         let request = json!({"ID": id.to_string(), "TTL": "600"});
-        done(endpoint, "", "lease/grant", request);
+        send_ok(endpoint, "", "lease/grant", request);
     };
     for (id, key) in [(LEASE, "a/vote/4d"), (SECRET_LEASE, "x")] {
         grant(id);
@@ -394,35 +394,35 @@ fn prepare(endpoint: &str) -> Vec<String> {
         put(format!("a/revoked/{number}"), 100 + number);
     }
     put("a/1".to_owned(), 0);
-    for (name, right) in [
+    for (name, permission) in [
         ("idle", None),
         ("reader", Some(("READ", ["a", "b"]))),
         ("writer", Some(("WRITE", ["a", "b"]))),
         ("owner", Some(("READWRITE", ["a", "b"]))),
         ("part", Some(("READ", ["a", "a/5"]))),
     ] {
-        add_user(endpoint, "", name, right);
+        add_user(endpoint, "", name, permission);
     }
-    enable(endpoint);
+    enable_auth(endpoint);
     let tokens = USERS.map(|name| log_in(endpoint, name));
-    let strangers = ["", "guessed"].map(str::to_owned);
-    strangers.into_iter().chain(tokens).collect()
+    let invalid_tokens = ["", "guessed"].map(str::to_owned);
+    invalid_tokens.into_iter().chain(tokens).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_rpc_by_every_kind_of_user_is_answered_as_in_etcd() {
+async fn authorization_of_every_rpc_matches_etcd() {
     real::check_version();
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let peer = "--initial-advertise-peer-urls=http://127.0.0.1:3";
-    let node = Node::start_with(&folder.path().join("data"), &[CHEAP, peer]);
-    let etcd = Etcd::start_with(&[CHEAP]);
-    let mut sides = Vec::new();
+    let node = Node::start_with(&dir.path().join("data"), &[LOW_BCRYPT_COST, peer]);
+    let etcd = Etcd::start_with(&[LOW_BCRYPT_COST]);
+    let mut servers = Vec::new();
     for endpoint in [&node.endpoint, &etcd.endpoint] {
-        sides.push((connect(endpoint).await, prepare(endpoint)));
+        servers.push((connect(endpoint).await, prepare(endpoint)));
     }
     let callers = ["nobody", "stranger"].into_iter().chain(USERS);
     let callers: Vec<(usize, &str)> = callers.enumerate().collect();
-    // Last, because nobody needs a right afterwards.
+    // AuthDisable runs last, because no permissions are checked afterwards.
     let (last, others): (Vec<Rpc>, Vec<Rpc>) = Rpc::ALL
         .iter()
         .copied()
@@ -430,22 +430,22 @@ async fn every_rpc_by_every_kind_of_user_is_answered_as_in_etcd() {
     let mut differences = Vec::new();
     let mut cells = 0;
     for rpc in others.into_iter().chain(last) {
-        for &(place, caller) in &callers {
-            // Holdfast knows no older version to go back to.
+        for &(index, caller) in &callers {
+            // Holdfast has no older version to downgrade to.
             if (rpc, caller) == (Rpc::Downgrade, "root") {
                 continue;
             }
-            let number = i64::try_from(place).unwrap();
-            for (at, message) in requests(rpc, caller, number).iter().enumerate() {
+            let number = i64::try_from(index).unwrap();
+            for (request_index, message) in requests(rpc, caller, number).iter().enumerate() {
                 let mut outcomes = Vec::new();
-                for (connection, tokens) in &mut sides {
-                    outcomes.push(call(connection, rpc, &tokens[place], message).await);
+                for (connection, tokens) in &mut servers {
+                    outcomes.push(call(connection, rpc, &tokens[index], message).await);
                 }
                 cells += 1;
                 if outcomes[0] != outcomes[1] {
                     let [ours, theirs] = [&outcomes[0], &outcomes[1]];
                     differences.push(format!(
-                        "{rpc:?} {at} by {caller}:\n  Holdfast {ours:?}\n  etcd     {theirs:?}"
+                        "{rpc:?} {request_index} by {caller}:\n  Holdfast {ours:?}\n  etcd     {theirs:?}"
                     ));
                 }
             }
@@ -454,7 +454,7 @@ async fn every_rpc_by_every_kind_of_user_is_answered_as_in_etcd() {
     assert!(cells > 8 * Rpc::ALL.len());
     assert!(
         differences.is_empty(),
-        "{} of {cells} answers differ:\n{}",
+        "{} of {cells} responses differ:\n{}",
         differences.len(),
         differences.join("\n")
     );

@@ -1,4 +1,4 @@
-//! What is sent to both servers, and what comes back, in a form that can be compared and printed.
+//! Commands for both servers and their responses, in a form that can be compared and printed.
 
 use holdfast_proto::etcd::etcdserverpb::{
     AlarmRequest, AlarmResponse, CompactionRequest, CompactionResponse, DeleteRangeRequest,
@@ -19,55 +19,55 @@ pub(crate) enum Command {
     Compact(CompactionRequest),
     HashKv(HashKvRequest),
     Alarm(AlarmRequest),
-    /// Watch from some revision on, until all events so far have come.
+    /// Watches from a revision until all events so far have arrived.
     Watch(WatchCreateRequest),
-    /// Begin to watch. What happens from here on is compared at the next [`Command::Unfollow`].
-    Follow(WatchCreateRequest),
-    Unfollow,
+    /// Starts a watch in the background. Its events are compared at the next [`Command::StopWatch`].
+    StartWatch(WatchCreateRequest),
+    StopWatch,
 }
 
-/// What a server answered.
+/// A server's response to a command.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Answer {
+pub(crate) enum Response {
     Range(RangeResponse),
-    RangeStream(Streamed),
+    RangeStream(RangeStreamResult),
     Put(PutResponse),
     DeleteRange(DeleteRangeResponse),
     Txn(TxnResponse),
     Compact(CompactionResponse),
     HashKv(HashKvResponse),
     Alarm(AlarmResponse),
-    Watched(Watched),
-    Refused(Code, String),
+    WatchResult(WatchResult),
+    Error(Code, String),
     /// Nothing to compare.
-    Nothing,
+    Empty,
 }
 
-/// The joined pieces of a `RangeStream`. Each server may cut the stream as it likes.
+/// The merged chunks of a `RangeStream`. Each server may chunk the stream differently.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Streamed {
-    pub(crate) whole: RangeResponse,
-    /// Rules that the pieces break.
-    pub(crate) faults: Vec<&'static str>,
-    /// The refusal that ended the stream.
-    pub(crate) refused: Option<(Code, String)>,
+pub(crate) struct RangeStreamResult {
+    pub(crate) merged: RangeResponse,
+    /// Protocol violations in the chunks.
+    pub(crate) violations: Vec<&'static str>,
+    /// The error that ended the stream.
+    pub(crate) error: Option<(Code, String)>,
 }
 
-/// What a watcher was told.
+/// Everything that a watcher received.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Watched {
+pub(crate) struct WatchResult {
     pub(crate) created_at: i64,
     pub(crate) watch_id: i64,
-    pub(crate) refusal: Option<String>,
+    pub(crate) create_error: Option<String>,
     pub(crate) events: Vec<Event>,
-    /// Compact revision and reason, if the watcher was ended.
+    /// The compact revision and reason, if the watcher was canceled.
     pub(crate) canceled: Option<(i64, String)>,
-    /// Rules that the responses break.
-    pub(crate) faults: Vec<&'static str>,
+    /// Protocol violations in the responses.
+    pub(crate) violations: Vec<&'static str>,
 }
 
 impl Command {
-    /// For the table of what was sent.
+    /// Returns the command's label for the statistics.
     pub(crate) fn kind(&self) -> &'static str {
         match self {
             Self::Range(_) => "Range",
@@ -79,46 +79,46 @@ impl Command {
             Self::HashKv(_) => "HashKV",
             Self::Alarm(_) => "Alarm",
             Self::Watch(_) => "Watch",
-            Self::Follow(_) => "Follow",
-            Self::Unfollow => "Unfollow",
+            Self::StartWatch(_) => "StartWatch",
+            Self::StopWatch => "StopWatch",
         }
     }
 }
 
-impl Answer {
-    /// A refusal, or what `make` makes of the message.
-    pub(crate) fn of<T>(
+impl Response {
+    /// Converts a gRPC result, using `wrap` for a successful one.
+    pub(crate) fn from_result<T>(
         result: Result<tonic::Response<T>, Status>,
-        make: impl FnOnce(T) -> Self,
+        wrap: impl FnOnce(T) -> Self,
     ) -> Self {
         match result {
-            Ok(response) => make(response.into_inner()),
-            Err(status) => Self::Refused(status.code(), status.message().to_owned()),
+            Ok(response) => wrap(response.into_inner()),
+            Err(status) => Self::Error(status.code(), status.message().to_owned()),
         }
     }
 
-    /// The store's revision in the answer, if it has one.
+    /// Returns the revision in the response header, if there is one.
     pub(crate) fn revision(&self) -> Option<i64> {
         let header = match self {
-            Self::Range(answer) => &answer.header,
-            Self::RangeStream(answer) => &answer.whole.header,
-            Self::Put(answer) => &answer.header,
-            Self::DeleteRange(answer) => &answer.header,
-            Self::Txn(answer) => &answer.header,
-            Self::Compact(answer) => &answer.header,
-            Self::HashKv(answer) => &answer.header,
-            Self::Alarm(answer) => &answer.header,
-            Self::Watched(_) | Self::Refused(..) | Self::Nothing => return None,
+            Self::Range(response) => &response.header,
+            Self::RangeStream(response) => &response.merged.header,
+            Self::Put(response) => &response.header,
+            Self::DeleteRange(response) => &response.header,
+            Self::Txn(response) => &response.header,
+            Self::Compact(response) => &response.header,
+            Self::HashKv(response) => &response.header,
+            Self::Alarm(response) => &response.header,
+            Self::WatchResult(_) | Self::Error(..) | Self::Empty => return None,
         };
         header.as_ref().map(|header| header.revision)
     }
 
-    /// For the table of what came back: the refusal's text, or that there was none.
+    /// Returns the response's label for the statistics: the error message, or `ok`.
     pub(crate) fn outcome(&self) -> &str {
         match self {
-            Self::Refused(_, text) => text,
-            Self::RangeStream(streamed) => streamed.refused.as_ref().map_or("ok", |(_, text)| text),
-            Self::Watched(watched) => match (&watched.refusal, &watched.canceled) {
+            Self::Error(_, text) => text,
+            Self::RangeStream(streamed) => streamed.error.as_ref().map_or("ok", |(_, text)| text),
+            Self::WatchResult(watched) => match (&watched.create_error, &watched.canceled) {
                 (Some(reason), _) => reason,
                 (None, Some(_)) => "canceled",
                 (None, None) => "ok",

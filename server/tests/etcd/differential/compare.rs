@@ -1,47 +1,47 @@
-//! What counts as the same answer.
+//! Defines when two responses are equivalent.
 //!
-//! Everything is compared, except what names the server (cluster, member, term), what etcd leaves open (the order of
-//! items that a sort finds equal), and what [`EXCEPTIONS`] lists.
+//! Everything is compared except the server's identity (cluster, member and term), what etcd leaves unspecified (the
+//! order of items with equal sort keys), and the [`EXCEPTIONS`].
 
 use bytes::Bytes;
 use holdfast_proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
 use holdfast_proto::etcd::etcdserverpb::request_op::Request;
-use holdfast_proto::etcd::etcdserverpb::response_op::Response;
+use holdfast_proto::etcd::etcdserverpb::response_op::Response as OpResponse;
 use holdfast_proto::etcd::etcdserverpb::{
     RangeRequest, RangeResponse, ResponseHeader, TxnRequest, TxnResponse,
 };
 use holdfast_proto::etcd::mvccpb::KeyValue;
 use tonic::Code;
 
-use crate::differential::command::{Answer, Command, Streamed};
+use crate::differential::command::{Command, RangeStreamResult, Response};
 
-/// An intended difference.
+/// An intentional difference from etcd.
 pub(crate) struct Exception {
-    /// As `docs/compatibility.md` names it.
+    /// Its name in `docs/compatibility.md`.
     pub(crate) name: &'static str,
-    covers: fn(&Command, &Answer, &Answer) -> bool,
+    covers: fn(&Command, &Response, &Response) -> bool,
 }
 
-/// All intended differences. The reasons are in `docs/compatibility.md`, and a test checks that all are listed there.
+/// All intentional differences. `docs/compatibility.md` gives the reasons, and a test checks that it lists them all.
 pub(crate) const EXCEPTIONS: &[Exception] = &[
     Exception {
         name: "`RangeStream` with a sort target but no order",
-        // Holdfast's answer is compared with another one, see `instead`.
-        covers: |command, _, _| instead(command).is_some(),
+        // Holdfast's response is compared with that of another command. See `reference_command`.
+        covers: |command, _, _| reference_command(command).is_some(),
     },
     Exception {
         name: "the previous value of an event at the compacted revision",
-        covers: has_more_previous,
+        covers: has_extra_prev_kv,
     },
     Exception {
         name: "`HashKV` of a revision that was compacted at",
-        covers: is_kept_hash,
+        covers: is_cached_hash,
     },
 ];
 
-/// What etcd is asked instead, if its own answer cannot be the model for Holdfast's. etcd sorts such a stream piece by
-/// piece, with a wrong count and `more`. Holdfast's stream must be what a range answers.
-pub(crate) fn instead(command: &Command) -> Option<Command> {
+/// Returns the command to send to etcd if its response to `command` cannot serve as the reference. etcd sorts such a
+/// stream chunk by chunk, and gets `count` and `more` wrong. Holdfast's stream must match the unary range.
+pub(crate) fn reference_command(command: &Command) -> Option<Command> {
     match command {
         Command::RangeStream(request)
             if request.sort_target() != SortTarget::Key
@@ -53,22 +53,29 @@ pub(crate) fn instead(command: &Command) -> Option<Command> {
     }
 }
 
-/// Whether Holdfast's joined stream is what etcd has answered to the command of [`instead`].
-pub(crate) fn is_whole(instead: &Command, etcd: &Answer, holdfast: &Answer) -> bool {
-    let together = match holdfast {
-        Answer::RangeStream(Streamed {
-            whole,
-            faults,
-            refused: None,
-        }) if faults.is_empty() => Answer::Range(whole.clone()),
+/// Returns whether Holdfast's merged stream equals etcd's response to the [`reference_command`].
+pub(crate) fn matches_reference(
+    reference_command: &Command,
+    etcd: &Response,
+    holdfast: &Response,
+) -> bool {
+    let merged_response = match holdfast {
+        Response::RangeStream(RangeStreamResult {
+            merged,
+            violations,
+            error: None,
+        }) if violations.is_empty() => Response::Range(merged.clone()),
         other => other.clone(),
     };
-    matches!(compare(instead, etcd, &together), Verdict::Same)
+    matches!(
+        compare(reference_command, etcd, &merged_response),
+        Verdict::Same
+    )
 }
 
-/// Whether Holdfast differs only in previous values at the revision that a watch begins with.
-fn has_more_previous(command: &Command, etcd: &Answer, holdfast: &Answer) -> bool {
-    let (Command::Watch(request), Answer::Watched(etcd), Answer::Watched(holdfast)) =
+/// Returns whether Holdfast differs only by having previous values at the watch's start revision.
+fn has_extra_prev_kv(command: &Command, etcd: &Response, holdfast: &Response) -> bool {
+    let (Command::Watch(request), Response::WatchResult(etcd), Response::WatchResult(holdfast)) =
         (command, etcd, holdfast)
     else {
         return false;
@@ -83,36 +90,36 @@ fn has_more_previous(command: &Command, etcd: &Answer, holdfast: &Answer) -> boo
     without == *etcd
 }
 
-/// Whether etcd answers with a hash that it made at a compaction, of the data before it.
-fn is_kept_hash(command: &Command, etcd: &Answer, holdfast: &Answer) -> bool {
-    let (Command::HashKv(request), Answer::HashKv(etcd)) = (command, etcd) else {
+/// Returns whether etcd returned a hash that it cached during a compaction, of the data before that compaction.
+fn is_cached_hash(command: &Command, etcd: &Response, holdfast: &Response) -> bool {
+    let (Command::HashKv(request), Response::HashKv(etcd)) = (command, etcd) else {
         return false;
     };
     if etcd.hash_revision != request.revision {
         return false;
     }
     match holdfast {
-        // Revision 0 means the newest one, unless there was a compaction at 0.
-        Answer::HashKv(holdfast) => {
+        // Revision 0 means the latest, unless there was a compaction at 0.
+        Response::HashKv(holdfast) => {
             request.revision == 0 || holdfast.compact_revision == request.revision
         }
-        Answer::Refused(code, _) => *code == Code::OutOfRange,
+        Response::Error(code, _) => *code == Code::OutOfRange,
         _ => false,
     }
 }
 
-/// How two answers compare.
+/// The result of comparing two responses.
 pub(crate) enum Verdict {
     Same,
     Excepted(&'static str),
     Different,
 }
 
-/// Compares etcd's answer to a command with Holdfast's.
-pub(crate) fn compare(command: &Command, etcd: &Answer, holdfast: &Answer) -> Verdict {
+/// Compares etcd's response to a command with Holdfast's.
+pub(crate) fn compare(command: &Command, etcd: &Response, holdfast: &Response) -> Verdict {
     let (mut left, mut right) = (etcd.clone(), holdfast.clone());
-    settle(command, &mut left);
-    settle(command, &mut right);
+    normalize(command, &mut left);
+    normalize(command, &mut right);
     if left == right {
         return Verdict::Same;
     }
@@ -125,61 +132,61 @@ pub(crate) fn compare(command: &Command, etcd: &Answer, holdfast: &Answer) -> Ve
     }
 }
 
-/// Removes from an answer what may differ.
-fn settle(command: &Command, answer: &mut Answer) {
-    match (command, answer) {
-        (Command::Range(request), Answer::Range(answer)) => settle_range(request, answer),
-        (Command::RangeStream(_), Answer::RangeStream(answer)) => {
-            settle_header(&mut answer.whole.header);
+/// Removes the parts of a response that may differ.
+fn normalize(command: &Command, response: &mut Response) {
+    match (command, response) {
+        (Command::Range(request), Response::Range(response)) => normalize_range(request, response),
+        (Command::RangeStream(_), Response::RangeStream(response)) => {
+            normalize_header(&mut response.merged.header);
         }
-        (Command::Txn(request), Answer::Txn(answer)) => settle_txn(request, answer),
-        (_, Answer::Put(answer)) => settle_header(&mut answer.header),
-        (_, Answer::DeleteRange(answer)) => settle_header(&mut answer.header),
-        (_, Answer::Compact(answer)) => settle_header(&mut answer.header),
-        (_, Answer::HashKv(answer)) => settle_header(&mut answer.header),
-        (_, Answer::Alarm(answer)) => settle_header(&mut answer.header),
+        (Command::Txn(request), Response::Txn(response)) => normalize_txn(request, response),
+        (_, Response::Put(response)) => normalize_header(&mut response.header),
+        (_, Response::DeleteRange(response)) => normalize_header(&mut response.header),
+        (_, Response::Compact(response)) => normalize_header(&mut response.header),
+        (_, Response::HashKv(response)) => normalize_header(&mut response.header),
+        (_, Response::Alarm(response)) => normalize_header(&mut response.header),
         _ => {}
     }
 }
 
-fn settle_header(header: &mut Option<ResponseHeader>) {
+fn normalize_header(header: &mut Option<ResponseHeader>) {
     if let Some(header) = header {
-        // Whether they are set must not differ.
+        // The values differ, but they must be either set or unset on both servers.
         header.cluster_id = header.cluster_id.min(1);
         header.member_id = header.member_id.min(1);
         header.raft_term = header.raft_term.min(1);
     }
 }
 
-fn settle_txn(request: &TxnRequest, answer: &mut TxnResponse) {
-    settle_header(&mut answer.header);
-    let branch = if answer.succeeded {
+fn normalize_txn(request: &TxnRequest, response: &mut TxnResponse) {
+    normalize_header(&mut response.header);
+    let branch = if response.succeeded {
         &request.success
     } else {
         &request.failure
     };
-    for (op, response) in branch.iter().zip(&mut answer.responses) {
-        match (&op.request, &mut response.response) {
-            (Some(Request::RequestRange(request)), Some(Response::ResponseRange(answer))) => {
-                settle_range(request, answer);
+    for (op, op_response) in branch.iter().zip(&mut response.responses) {
+        match (&op.request, &mut op_response.response) {
+            (Some(Request::RequestRange(request)), Some(OpResponse::ResponseRange(response))) => {
+                normalize_range(request, response);
             }
-            (Some(Request::RequestTxn(request)), Some(Response::ResponseTxn(answer))) => {
-                settle_txn(request, answer);
+            (Some(Request::RequestTxn(request)), Some(OpResponse::ResponseTxn(response))) => {
+                normalize_txn(request, response);
             }
             _ => {}
         }
     }
 }
 
-/// etcd's sort is not stable: keys that it finds equal come in any order, and at the limit any of them may be left out.
-/// So each group of equal items is sorted by key. Of the last group before a cut, only the size counts.
-fn settle_range(request: &RangeRequest, answer: &mut RangeResponse) {
-    settle_header(&mut answer.header);
+/// etcd's sort is not stable: items with equal sort keys come in any order, and any of them may be cut off by the
+/// limit. So sort each group of equal items by key, and compare only the size of a group that the limit cuts.
+fn normalize_range(request: &RangeRequest, response: &mut RangeResponse) {
+    normalize_header(&mut response.header);
     let target = request.sort_target();
     if target == SortTarget::Key {
         return;
     }
-    // The answer may lack the values that it was sorted by: then all items are one group.
+    // With `keys_only`, the response lacks the values it was sorted by, so all items form one group.
     let is_hidden = target == SortTarget::Value && request.keys_only;
     let sorted_by = |kv: &KeyValue| match target {
         _ if is_hidden => (0, Bytes::new()),
@@ -188,15 +195,15 @@ fn settle_range(request: &RangeRequest, answer: &mut RangeResponse) {
         SortTarget::Mod => (kv.mod_revision, Bytes::new()),
         SortTarget::Value | SortTarget::Key => (0, kv.value.clone()),
     };
-    let mut settled = Vec::with_capacity(answer.kvs.len());
-    let groups: Vec<_> = answer
+    let mut normalized = Vec::with_capacity(response.kvs.len());
+    let groups: Vec<_> = response
         .kvs
         .chunk_by(|left, right| sorted_by(left) == sorted_by(right))
         .collect();
     let last = groups.len();
-    for (place, group) in groups.into_iter().enumerate() {
+    for (index, group) in groups.into_iter().enumerate() {
         let mut group = group.to_vec();
-        if answer.more && place + 1 == last {
+        if response.more && index + 1 == last {
             for kv in &mut group {
                 let (number, value) = sorted_by(kv);
                 *kv = KeyValue {
@@ -207,9 +214,9 @@ fn settle_range(request: &RangeRequest, answer: &mut RangeResponse) {
             }
         }
         group.sort_by(|left, right| left.key.cmp(&right.key));
-        settled.extend(group);
+        normalized.extend(group);
     }
-    answer.kvs = settled;
+    response.kvs = normalized;
 }
 
 #[test]
@@ -222,7 +229,7 @@ fn every_exception_is_in_the_docs() {
 }
 
 #[test]
-fn a_stream_that_etcd_sorts_piece_by_piece_must_be_the_whole_range() {
+fn sorted_stream_must_match_the_unary_range() {
     let sorted = RangeRequest {
         key: "a".into(),
         range_end: "z".into(),
@@ -230,13 +237,13 @@ fn a_stream_that_etcd_sorts_piece_by_piece_must_be_the_whole_range() {
         ..RangeRequest::default()
     };
     let command = Command::RangeStream(sorted);
-    let instead = instead(&command).unwrap();
+    let reference_command = reference_command(&command).unwrap();
     let kv = |key: &'static str, mod_revision| KeyValue {
         key: key.into(),
         mod_revision,
         ..KeyValue::default()
     };
-    let whole = RangeResponse {
+    let merged = RangeResponse {
         header: Some(ResponseHeader {
             revision: 7,
             ..ResponseHeader::default()
@@ -245,37 +252,39 @@ fn a_stream_that_etcd_sorts_piece_by_piece_must_be_the_whole_range() {
         more: true,
         count: 5,
     };
-    let etcd = Answer::Range(whole.clone());
-    let is_right = |streamed: Streamed| is_whole(&instead, &etcd, &Answer::RangeStream(streamed));
-    let streamed = |whole: RangeResponse| Streamed {
-        whole,
-        ..Streamed::default()
+    let etcd = Response::Range(merged.clone());
+    let is_match = |streamed: RangeStreamResult| {
+        matches_reference(&reference_command, &etcd, &Response::RangeStream(streamed))
     };
-    assert!(is_right(streamed(whole.clone())));
-    let wrong: [fn(&mut RangeResponse); 6] = [
-        |whole| drop(whole.kvs.remove(1)),
-        |whole| whole.kvs.swap(0, 1),
-        |whole| whole.kvs[1].version = 1,
-        |whole| whole.count = 3,
-        |whole| whole.more = false,
-        |whole| whole.header.as_mut().unwrap().revision = 8,
+    let streamed = |merged: RangeResponse| RangeStreamResult {
+        merged,
+        ..RangeStreamResult::default()
+    };
+    assert!(is_match(streamed(merged.clone())));
+    let mutations: [fn(&mut RangeResponse); 6] = [
+        |merged| drop(merged.kvs.remove(1)),
+        |merged| merged.kvs.swap(0, 1),
+        |merged| merged.kvs[1].version = 1,
+        |merged| merged.count = 3,
+        |merged| merged.more = false,
+        |merged| merged.header.as_mut().unwrap().revision = 8,
     ];
-    for make_wrong in wrong {
-        let mut other = whole.clone();
-        make_wrong(&mut other);
-        assert!(!is_right(streamed(other.clone())), "{other:?}");
+    for mutate in mutations {
+        let mut other = merged.clone();
+        mutate(&mut other);
+        assert!(!is_match(streamed(other.clone())), "{other:?}");
     }
-    let refusal = || (Code::OutOfRange, "compacted".to_owned());
-    assert!(!is_right(Streamed {
-        refused: Some(refusal()),
-        ..streamed(whole.clone())
+    let status = || (Code::OutOfRange, "compacted".to_owned());
+    assert!(!is_match(RangeStreamResult {
+        error: Some(status()),
+        ..streamed(merged.clone())
     }));
-    assert!(!is_right(Streamed {
-        faults: vec!["an empty piece"],
-        ..streamed(whole)
+    assert!(!is_match(RangeStreamResult {
+        violations: vec!["an empty chunk"],
+        ..streamed(merged)
     }));
-    let (code, text) = refusal();
-    let refused = Answer::Refused(code, text);
-    assert!(!is_whole(&instead, &etcd, &refused));
-    assert!(is_whole(&instead, &refused, &refused));
+    let (code, text) = status();
+    let error = Response::Error(code, text);
+    assert!(!matches_reference(&reference_command, &etcd, &error));
+    assert!(matches_reference(&reference_command, &error, &error));
 }

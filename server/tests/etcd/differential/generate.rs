@@ -1,4 +1,4 @@
-//! Random commands on few keys, so that they interact, and every option with values at which behaviour changes.
+//! Generates random commands on a small key space, so that they interact, with boundary values for every option.
 
 use std::collections::BTreeSet;
 
@@ -12,9 +12,9 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
-use crate::differential::command::{Answer, Command};
+use crate::differential::command::{Command, Response};
 
-/// Each key is a prefix and a rest. Some keys are binary, some begin like others, and some have no successor.
+/// Each key is a prefix plus a suffix. Some keys are binary, some are prefixes of others, and some have no successor.
 const PREFIXES: [&[u8]; 8] = [
     b"\0",
     b"a",
@@ -25,40 +25,40 @@ const PREFIXES: [&[u8]; 8] = [
     b"\xff",
     b"\xff\xff",
 ];
-const RESTS: [&[u8]; 7] = [b"", b"\0", b"\0\0", b"1", b"2", b"x", b"\xff"];
+const SUFFIXES: [&[u8]; 7] = [b"", b"\0", b"\0\0", b"1", b"2", b"x", b"\xff"];
 
-/// Makes commands that suit the state of the store, as the answers so far show it.
+/// Generates commands that fit the state of the store, as inferred from the responses so far.
 pub(crate) struct Generator {
-    pub(crate) random: StdRng,
-    /// The newest revision.
+    pub(crate) rng: StdRng,
+    /// The latest revision.
     pub(crate) revision: i64,
-    /// The oldest revision that can be read.
+    /// The oldest readable revision.
     pub(crate) compacted: i64,
-    is_following: bool,
-    /// Alarms that are raised, by member and kind.
+    is_watching: bool,
+    /// The active alarms, by member and type.
     alarms: BTreeSet<(u64, i32)>,
 }
 
 impl Generator {
     pub(crate) fn new(seed: u64) -> Self {
         Self {
-            random: StdRng::seed_from_u64(seed),
+            rng: StdRng::seed_from_u64(seed),
             revision: 1,
             compacted: 0,
-            is_following: false,
+            is_watching: false,
             alarms: BTreeSet::new(),
         }
     }
 
-    /// Learns from an answer.
-    pub(crate) fn learn(&mut self, command: &Command, answer: &Answer) {
-        self.revision = self.revision.max(answer.revision().unwrap_or(0));
-        if let (Command::Compact(request), Answer::Compact(_)) = (command, answer) {
+    /// Updates the inferred state from a response.
+    pub(crate) fn observe(&mut self, command: &Command, response: &Response) {
+        self.revision = self.revision.max(response.revision().unwrap_or(0));
+        if let (Command::Compact(request), Response::Compact(_)) = (command, response) {
             self.compacted = request.revision;
         }
         match command {
-            Command::Follow(_) => self.is_following = true,
-            Command::Unfollow => self.is_following = false,
+            Command::StartWatch(_) => self.is_watching = true,
+            Command::StopWatch => self.is_watching = false,
             Command::Alarm(request) => {
                 let alarm = (request.member_id, request.alarm);
                 match request.action() {
@@ -76,11 +76,11 @@ impl Generator {
     }
 
     pub(crate) fn command(&mut self) -> Command {
-        // Under an alarm, nearly everything is refused, so no alarm lasts long.
+        // An active alarm rejects nearly everything, so disarm it soon.
         if !self.alarms.is_empty() && self.chance(10) {
             return Command::Alarm(self.disarm());
         }
-        match self.random.random_range(0..1000) {
+        match self.rng.random_range(0..1000) {
             0..330 => Command::Range(self.range()),
             330..410 => Command::RangeStream(self.range_stream()),
             410..620 => Command::Put(self.put()),
@@ -92,27 +92,27 @@ impl Generator {
             }),
             980..989 => Command::Alarm(self.alarm()),
             989..994 => Command::Watch(self.watch()),
-            _ if self.is_following => Command::Unfollow,
-            _ => Command::Follow(self.follow()),
+            _ if self.is_watching => Command::StopWatch,
+            _ => Command::StartWatch(self.live_watch()),
         }
     }
 
     pub(crate) fn chance(&mut self, percent: u32) -> bool {
-        self.random.random_ratio(percent, 100)
+        self.rng.random_ratio(percent, 100)
     }
 
     pub(crate) fn key(&mut self) -> Bytes {
         if self.chance(1) {
             return Bytes::new();
         }
-        let prefix = *PREFIXES.choose(&mut self.random).unwrap();
-        let rest = *RESTS.choose(&mut self.random).unwrap();
-        [prefix, rest].concat().into()
+        let prefix = *PREFIXES.choose(&mut self.rng).unwrap();
+        let suffix = *SUFFIXES.choose(&mut self.rng).unwrap();
+        [prefix, suffix].concat().into()
     }
 
-    /// An end for ranges that begin at `key`.
+    /// Generates a range end for `key`.
     pub(crate) fn range_end(&mut self, key: &Bytes) -> Bytes {
-        match self.random.random_range(0..100) {
+        match self.rng.random_range(0..100) {
             0..30 => Bytes::new(),
             30..40 => Bytes::from_static(b"\0"),
             40..65 => end_of_prefix(key),
@@ -123,13 +123,13 @@ impl Generator {
         }
     }
 
-    /// A range of some keys, and sometimes of all.
+    /// Generates a key range, which sometimes covers all keys.
     fn key_range(&mut self) -> (Bytes, Bytes) {
         if self.chance(10) {
             return (Bytes::from_static(b"\0"), Bytes::from_static(b"\0"));
         }
         if self.chance(25) {
-            let prefix = Bytes::from_static(PREFIXES.choose(&mut self.random).unwrap());
+            let prefix = Bytes::from_static(PREFIXES.choose(&mut self.rng).unwrap());
             let end = end_of_prefix(&prefix);
             return (prefix, end);
         }
@@ -139,56 +139,56 @@ impl Generator {
     }
 
     pub(crate) fn value(&mut self) -> Bytes {
-        match self.random.random_range(0..1000) {
+        match self.rng.random_range(0..1000) {
             0..150 => Bytes::new(),
-            // Few different values, so that sorts find equal ones.
-            150..600 => vec![b'v', self.random.random_range(b'0'..b'4')].into(),
+            // Use few distinct values, so that sorts have ties.
+            150..600 => vec![b'v', self.rng.random_range(b'0'..b'4')].into(),
             600..990 => {
-                let length = self.random.random_range(1..40);
-                let bytes: Vec<u8> = (0..length).map(|_| self.random.random()).collect();
+                let length = self.rng.random_range(1..40);
+                let bytes: Vec<u8> = (0..length).map(|_| self.rng.random()).collect();
                 bytes.into()
             }
-            990..998 => vec![b'm'; self.random.random_range(200..3000)].into(),
-            _ => vec![b'l'; self.random.random_range(10_000..100_000)].into(),
+            990..998 => vec![b'm'; self.rng.random_range(200..3000)].into(),
+            _ => vec![b'l'; self.rng.random_range(10_000..100_000)].into(),
         }
     }
 
-    /// Any revision, also an impossible one.
+    /// Generates any revision, including invalid ones.
     pub(crate) fn revision(&mut self) -> i64 {
         let (current, compacted) = (self.revision, self.compacted);
-        match self.random.random_range(0..100) {
+        match self.rng.random_range(0..100) {
             0..45 => 0,
             45..52 => current,
             52..55 => current + 1,
-            55..57 => current + self.random.random_range(2..100),
+            55..57 => current + self.rng.random_range(2..100),
             57..61 => compacted,
             61..64 => compacted - 1,
             64..66 => compacted + 1,
-            66..70 => self.random.random_range(1..=current),
-            70..72 => -self.random.random_range(1..100),
+            66..70 => self.rng.random_range(1..=current),
+            70..72 => -self.rng.random_range(1..100),
             72 => i64::MIN,
             73 => i64::MAX,
             // Mostly revisions that can be read.
-            74..87 => self.random.random_range(compacted.max(1)..=current),
-            _ => (current - self.random.random_range(0..20)).max(compacted),
+            74..87 => self.rng.random_range(compacted.max(1)..=current),
+            _ => (current - self.rng.random_range(0..20)).max(compacted),
         }
     }
 
-    /// A bound on revisions; mostly none.
+    /// Generates a revision filter, usually unset.
     fn bound(&mut self) -> i64 {
-        match self.random.random_range(0..100) {
+        match self.rng.random_range(0..100) {
             0..85 => 0,
             85..87 => -1,
             87 => i64::MAX,
-            _ => (self.revision - self.random.random_range(0..200)).max(1),
+            _ => (self.revision - self.rng.random_range(0..200)).max(1),
         }
     }
 
     fn limit(&mut self) -> i64 {
-        match self.random.random_range(0..100) {
+        match self.rng.random_range(0..100) {
             0..50 => 0,
-            50..75 => self.random.random_range(1..5),
-            75..94 => self.random.random_range(5..60),
+            50..75 => self.rng.random_range(1..5),
+            75..94 => self.rng.random_range(5..60),
             94..97 => -1,
             97 => i64::MIN,
             98 => i64::MAX,
@@ -197,7 +197,7 @@ impl Generator {
     }
 
     fn sort_order(&mut self) -> i32 {
-        match self.random.random_range(0..100) {
+        match self.rng.random_range(0..100) {
             0..45 => 0,
             45..70 => 1,
             70..98 => 2,
@@ -207,9 +207,9 @@ impl Generator {
     }
 
     fn sort_target(&mut self) -> i32 {
-        match self.random.random_range(0..100) {
+        match self.rng.random_range(0..100) {
             0..40 => 0,
-            40..98 => self.random.random_range(1..5),
+            40..98 => self.rng.random_range(1..5),
             98 => 5,
             _ => i32::MIN,
         }
@@ -239,7 +239,7 @@ impl Generator {
         }
     }
 
-    /// A range for a stream, mostly without options that a stream refuses.
+    /// Generates a range for a stream, usually without the options that streams reject.
     fn range_stream(&mut self) -> RangeRequest {
         let request = self.range();
         if self.chance(20) {
@@ -267,7 +267,7 @@ impl Generator {
                 self.value()
             },
             lease: if self.chance(if ignore_lease && !is_misuse { 1 } else { 4 }) {
-                *[1, -1, 77, i64::MAX].choose(&mut self.random).unwrap()
+                *[1, -1, 77, i64::MAX].choose(&mut self.rng).unwrap()
             } else {
                 0
             },
@@ -292,8 +292,8 @@ impl Generator {
 
     fn compact(&mut self) -> CompactionRequest {
         let (current, compacted) = (self.revision, self.compacted);
-        let revision = match self.random.random_range(0..100) {
-            0..45 => (current - self.random.random_range(0..100)).max(compacted + 1),
+        let revision = match self.rng.random_range(0..100) {
+            0..45 => (current - self.rng.random_range(0..100)).max(compacted + 1),
             45..55 => current,
             55..65 => compacted + 1,
             65..75 => compacted,
@@ -310,9 +310,9 @@ impl Generator {
         }
     }
 
-    /// Gets, raises or clears an alarm. Raising one of an unknown kind would end etcd.
+    /// Gets, activates or deactivates an alarm. Activating an unknown type would crash etcd.
     fn alarm(&mut self) -> AlarmRequest {
-        let action = self.random.random_range(0..3);
+        let action = self.rng.random_range(0..3);
         let kinds = if action == AlarmAction::Activate as i32 {
             i32::from(self.chance(80))..3
         } else {
@@ -320,8 +320,8 @@ impl Generator {
         };
         AlarmRequest {
             action,
-            member_id: self.random.random_range(0..3),
-            alarm: self.random.random_range(kinds),
+            member_id: self.rng.random_range(0..3),
+            alarm: self.rng.random_range(kinds),
         }
     }
 
@@ -334,13 +334,13 @@ impl Generator {
         }
     }
 
-    fn watch_of(&mut self, start_revision: i64) -> WatchCreateRequest {
+    fn watch_from(&mut self, start_revision: i64) -> WatchCreateRequest {
         let (key, range_end) = if self.chance(40) {
             (Bytes::from_static(b"\0"), Bytes::from_static(b"\0"))
         } else {
             self.key_range()
         };
-        let filters = match self.random.random_range(0..10) {
+        let filters = match self.rng.random_range(0..10) {
             0 => vec![0],
             1 => vec![1],
             2 => vec![0, 1],
@@ -362,33 +362,33 @@ impl Generator {
     fn watch(&mut self) -> WatchCreateRequest {
         let start = if self.chance(60) {
             let oldest = self.compacted.max(1);
-            self.random.random_range(oldest..=self.revision)
+            self.rng.random_range(oldest..=self.revision)
         } else {
             self.revision()
         };
-        self.watch_of(start)
+        self.watch_from(start)
     }
 
-    /// A watcher of any kind.
-    pub(crate) fn watch_or_follow(&mut self) -> WatchCreateRequest {
+    /// Generates a watch that starts at any revision.
+    pub(crate) fn any_watch(&mut self) -> WatchCreateRequest {
         if self.chance(40) {
             self.watch()
         } else {
-            self.follow()
+            self.live_watch()
         }
     }
 
-    /// A watcher from now on, or from a future revision.
-    fn follow(&mut self) -> WatchCreateRequest {
-        let start = match self.random.random_range(0..4) {
-            0 => self.revision + self.random.random_range(1..20),
+    /// Generates a watch that starts now or at a future revision.
+    fn live_watch(&mut self) -> WatchCreateRequest {
+        let start = match self.rng.random_range(0..4) {
+            0 => self.revision + self.rng.random_range(1..20),
             _ => 0,
         };
-        self.watch_of(start)
+        self.watch_from(start)
     }
 }
 
-/// The first key after all that begin with `prefix`.
+/// Returns the first key after all keys with `prefix`.
 fn end_of_prefix(prefix: &[u8]) -> Bytes {
     let Some(last) = prefix.iter().rposition(|&byte| byte < 0xff) else {
         return Bytes::from_static(b"\0");

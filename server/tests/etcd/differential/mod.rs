@@ -1,21 +1,22 @@
-//! The same requests to Holdfast and to the real etcd: every field of every answer is compared, refusals included.
+//! Sends the same requests to Holdfast and to the real etcd, and compares every field of every response, including
+//! errors.
 //!
-//! `SEED=` repeats a run, `COMMANDS=` makes it longer, `PAIRS=` says how many pairs of servers run side by side,
-//! `ETCD=` names another etcd than the one that `.ci/tools.sh etcd` builds.
+//! `SEED=` replays a run, `COMMANDS=` sets its length, `PAIRS=` sets how many server pairs run in parallel, and `ETCD=`
+//! overrides the etcd binary that `.ci/tools.sh etcd` builds.
 
 #![allow(
     clippy::unwrap_used,
     clippy::print_stdout,
-    reason = "a test says by panicking what went wrong, and prints what it saw"
+    reason = "tests may panic and print diagnostics"
 )]
 
-mod checklist;
 mod command;
 mod compare;
-mod edges;
+mod connection;
 mod generate;
+mod limits;
 mod run;
+mod semantics;
 mod servers;
-mod side;
 mod streams;
 mod transaction;

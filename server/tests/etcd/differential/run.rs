@@ -1,4 +1,4 @@
-//! Runs of random commands, and what is shown when two answers differ.
+//! Runs random commands, and shrinks and reports any difference.
 
 use std::collections::BTreeMap;
 use std::thread::JoinHandle;
@@ -7,38 +7,38 @@ use std::time::{Duration, Instant};
 use holdfast_testkit::from_env;
 use tokio::runtime::Builder;
 
-use crate::differential::command::{Answer, Command};
-use crate::differential::compare::{Verdict, compare, instead, is_whole};
+use crate::differential::command::{Command, Response};
+use crate::differential::compare::{Verdict, compare, matches_reference, reference_command};
+use crate::differential::connection::Connection;
 use crate::differential::generate::Generator;
 use crate::differential::servers::Servers;
-use crate::differential::side::Side;
 
-/// Commands to one pair of servers before a new pair replaces it.
-const EPISODE: usize = 5_000;
-/// How long to look for fewer commands that show a difference.
-const SHRINKING: Duration = Duration::from_secs(60);
+/// Number of commands sent to one pair of servers before it is replaced.
+const EPISODE_LENGTH: usize = 5_000;
+/// How long to spend shrinking a failing sequence.
+const SHRINK_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How often each kind of command had each outcome.
-type Tally = BTreeMap<(&'static str, String), usize>;
+/// Counts of each command kind and outcome.
+type Stats = BTreeMap<(&'static str, String), usize>;
 
-/// A command that the two servers answered differently.
+/// A sequence of commands whose last one got different responses.
 struct Difference {
-    /// All commands that were sent; the last one is answered differently.
+    /// All commands that were sent.
     commands: Vec<Command>,
-    etcd: Answer,
-    holdfast: Answer,
+    etcd: Response,
+    holdfast: Response,
 }
 
 fn flags(episode: u64) -> [&'static str; 2] {
-    // Mostly a low limit, which random transactions reach.
+    // Usually use a low limit, so that random transactions reach it.
     ["--max-txn-ops", if episode % 4 == 3 { "128" } else { "12" }]
 }
 
 #[test]
-fn random_requests_are_answered_alike() {
+fn responses_to_random_requests_match_etcd() {
     let seed = holdfast_testkit::seed();
     let commands = usize::try_from(from_env("COMMANDS").unwrap_or(30_000)).unwrap();
-    let episodes = commands.div_ceil(EPISODE) as u64;
+    let episodes = commands.div_ceil(EPISODE_LENGTH) as u64;
     let length = commands / usize::try_from(episodes).unwrap();
     let pairs = from_env("PAIRS").unwrap_or(4).min(episodes);
     println!("SEED={seed} COMMANDS={commands}: {episodes} episodes of {length} on {pairs} pairs");
@@ -46,36 +46,36 @@ fn random_requests_are_answered_alike() {
     let threads: Vec<_> = (0..pairs)
         .map(|pair| {
             std::thread::spawn(move || {
-                let mut tally = Tally::new();
+                let mut stats = Stats::new();
                 for episode in (pair..episodes).step_by(usize::try_from(pairs).unwrap()) {
-                    run_episode(seed, episode, length, &mut tally);
+                    run_episode(seed, episode, length, &mut stats);
                 }
-                tally
+                stats
             })
         })
         .collect();
-    let mut tally = Tally::new();
+    let mut stats = Stats::new();
     // Wait for all threads, as each may report a difference.
     let parts: Vec<_> = threads.into_iter().map(JoinHandle::join).collect();
     for part in parts {
         let part = part.unwrap_or_else(|_| {
-            panic!("answers differ, see above; SEED={seed} COMMANDS={commands} PAIRS={pairs}")
+            panic!("responses differ, see above; SEED={seed} COMMANDS={commands} PAIRS={pairs}")
         });
         for (key, count) in part {
-            *tally.entry(key).or_default() += count;
+            *stats.entry(key).or_default() += count;
         }
     }
-    for ((kind, outcome), count) in &tally {
+    for ((kind, outcome), count) in &stats {
         println!("{count:8}  {kind:12} {outcome}");
     }
     println!("{:?}: no difference", started.elapsed());
     if commands >= 20_000 {
-        assert_covers(&tally);
+        assert_covers(&stats);
     }
 }
 
-/// Checks that every important outcome happened often enough: otherwise the run proves nothing.
-fn assert_covers(tally: &Tally) {
+/// Asserts that every important outcome occurred often enough. Otherwise the run proves nothing.
+fn assert_covers(stats: &Stats) {
     let expected = [
         ("Range", "ok", 1000),
         ("Range", "key is not provided", 10),
@@ -105,15 +105,15 @@ fn assert_covers(tally: &Tally) {
         ("HashKV", "required revision has been compacted", 1),
         ("Alarm", "ok", 50),
         ("Watch", "ok", 20),
-        ("Unfollow", "ok", 20),
+        ("StopWatch", "ok", 20),
     ];
-    for (kind, outcome, least) in expected {
-        let found: usize = tally
+    for (kind, outcome, minimum) in expected {
+        let found: usize = stats
             .iter()
             .filter(|((known, text), _)| *known == kind && text.ends_with(outcome))
             .map(|(_, count)| count)
             .sum();
-        assert!(found >= least, "only {found} of {kind}: {outcome}");
+        assert!(found >= minimum, "only {found} of {kind}: {outcome}");
     }
 }
 
@@ -121,8 +121,8 @@ pub(crate) fn runtime() -> tokio::runtime::Runtime {
     Builder::new_current_thread().enable_all().build().unwrap()
 }
 
-/// One pair of fresh servers and `length` commands.
-fn run_episode(seed: u64, episode: u64, length: usize, tally: &mut Tally) {
+/// Runs `length` commands against a fresh pair of servers.
+fn run_episode(seed: u64, episode: u64, length: usize, stats: &mut Stats) {
     let mut servers = Servers::start(&flags(episode));
     let mut generator = Generator::new(seed.wrapping_mul(1_000_003).wrapping_add(episode));
     let mut sent = Vec::with_capacity(length);
@@ -132,13 +132,13 @@ fn run_episode(seed: u64, episode: u64, length: usize, tally: &mut Tally) {
             let command = generator.command();
             sent.push(command.clone());
             let (left, right, verdict) = exchange(&mut etcd, &mut holdfast, &command).await;
-            generator.learn(&command, &left);
+            generator.observe(&command, &left);
             let outcome = match verdict {
                 Verdict::Same => left.outcome(),
                 Verdict::Excepted(name) => name,
                 Verdict::Different => return Some((left, right)),
             };
-            *tally
+            *stats
                 .entry((command.kind(), outcome.to_owned()))
                 .or_default() += 1;
         }
@@ -156,46 +156,46 @@ fn run_episode(seed: u64, episode: u64, length: usize, tally: &mut Tally) {
         holdfast,
     };
     println!(
-        "SEED={seed}, episode {episode}: command {number} is answered in two ways\n{}\n{log}",
+        "SEED={seed}, episode {episode}: command {number} got different responses\n{}\n{log}",
         describe(&difference, 1)
     );
     let shrunk = shrink(difference, episode);
     panic!(
-        "SEED={seed}, episode {episode}; {} commands are enough, each after a fresh start:\n{}",
+        "SEED={seed}, episode {episode}; {} commands reproduce it on fresh servers:\n{}",
         shrunk.commands.len(),
         describe(&shrunk, 40)
     );
 }
 
-/// Sends a command to both servers at the same time.
+/// Sends a command to both servers concurrently.
 async fn exchange(
-    etcd: &mut Side,
-    holdfast: &mut Side,
+    etcd: &mut Connection,
+    holdfast: &mut Connection,
     command: &Command,
-) -> (Answer, Answer, Verdict) {
-    for patience in (0..1000).rev() {
+) -> (Response, Response, Verdict) {
+    for retries_left in (0..1000).rev() {
         let (left, right) =
             tokio::join!(etcd.send(command.clone()), holdfast.send(command.clone()));
         let verdict = compare(command, &left, &right);
         if matches!(verdict, Verdict::Excepted(_))
-            && let Some(other) = instead(command)
+            && let Some(other) = reference_command(command)
         {
-            let whole = etcd.send(other.clone()).await;
-            if !is_whole(&other, &whole, &right) {
-                return (whole, right, Verdict::Different);
+            let merged = etcd.send(other.clone()).await;
+            if !matches_reference(&other, &merged, &right) {
+                return (merged, right, Verdict::Different);
             }
         }
-        // While etcd removes compacted data and no key is live, its hash still covers what is not removed yet.
-        let may_settle = matches!(command, Command::HashKv(_)) && patience > 0;
-        if !matches!(verdict, Verdict::Different) || !may_settle {
+        // While etcd is removing compacted data and no key is live, its hash still covers the data not yet removed.
+        let may_converge = matches!(command, Command::HashKv(_)) && retries_left > 0;
+        if !matches!(verdict, Verdict::Different) || !may_converge {
             return (left, right, verdict);
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    unreachable!("the last one is returned")
+    unreachable!("the last attempt returns")
 }
 
-/// The last commands and both answers.
+/// Formats the last commands and both responses.
 fn describe(difference: &Difference, last: usize) -> String {
     let Difference {
         commands,
@@ -213,9 +213,9 @@ fn describe(difference: &Difference, last: usize) -> String {
     )
 }
 
-/// Leaves commands out, as long as the last one is still answered differently.
+/// Removes commands for as long as the last one still gets different responses.
 fn shrink(mut difference: Difference, episode: u64) -> Difference {
-    let deadline = Instant::now() + SHRINKING;
+    let deadline = Instant::now() + SHRINK_TIMEOUT;
     let mut step = difference.commands.len() / 2;
     while step > 0 {
         let mut from = 0;
@@ -236,7 +236,7 @@ fn shrink(mut difference: Difference, episode: u64) -> Difference {
     difference
 }
 
-/// Sends commands to fresh servers, up to the first one that they answer differently.
+/// Sends commands to fresh servers until the first one that gets different responses.
 fn replay(mut commands: Vec<Command>, episode: u64) -> Option<Difference> {
     let mut servers = Servers::start(&flags(episode));
     runtime().block_on(async {

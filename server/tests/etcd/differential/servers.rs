@@ -1,4 +1,4 @@
-//! An empty Holdfast and an empty etcd.
+//! A fresh pair of Holdfast and etcd servers.
 
 use std::path::Path;
 
@@ -7,25 +7,26 @@ use holdfast_testkit::real::{Etcd, peer_url};
 use rustix::fs::statvfs;
 use tempfile::TempDir;
 
-use crate::differential::side::Side;
+use crate::differential::connection::Connection;
 
-/// Free space for four pairs: Holdfast refuses writes long before a disk is full.
-const ROOM: u64 = 8 << 30;
+/// The free space needed for four pairs. Holdfast rejects writes well before a disk is full.
+const MIN_FREE_SPACE: u64 = 8 << 30;
 
-/// Both servers. When this is dropped, they end and their folders are deleted.
+/// Both servers. On drop they are killed and their data is deleted.
 pub(crate) struct Servers {
     etcd: Etcd,
     holdfast: Node,
-    _folder: TempDir,
+    _dir: TempDir,
 }
 
 impl Servers {
-    /// Starts both with these flags.
+    /// Starts both servers with the given flags.
     pub(crate) fn start(flags: &[&str]) -> Self {
-        // In memory, if there is room: this test is about answers, not disks.
+        // Use tmpfs if it is large enough: these tests are about responses, not disks.
         let memory = Path::new("/dev/shm");
-        let has_room = statvfs(memory).is_ok_and(|found| found.f_bavail * found.f_frsize > ROOM);
-        let folder = if has_room {
+        let has_space =
+            statvfs(memory).is_ok_and(|found| found.f_bavail * found.f_frsize > MIN_FREE_SPACE);
+        let dir = if has_space {
             tempfile::tempdir_in(memory).unwrap()
         } else {
             tempfile::tempdir().unwrap()
@@ -36,22 +37,22 @@ impl Servers {
             "--election-timeout=200",
         ];
         let etcd = Etcd::start_on(
-            &folder.path().join("etcd"),
+            &dir.path().join("etcd"),
             &peer_url(),
             &[&quick, flags].concat(),
         );
-        let holdfast = Node::start_with(&folder.path().join("holdfast"), flags);
+        let holdfast = Node::start_with(&dir.path().join("holdfast"), flags);
         Self {
             etcd,
             holdfast,
-            _folder: folder,
+            _dir: dir,
         }
     }
 
-    /// Connections to both: etcd's first.
-    pub(crate) async fn connect(&mut self) -> (Side, Side) {
+    /// Connects to etcd and Holdfast, in that order.
+    pub(crate) async fn connect(&mut self) -> (Connection, Connection) {
         let connect = async |endpoint: &str| {
-            Side::new(holdfast_client::raw::connect(endpoint).await.unwrap())
+            Connection::new(holdfast_client::raw::connect(endpoint).await.unwrap())
         };
         (
             connect(&self.etcd.endpoint).await,
@@ -59,7 +60,7 @@ impl Servers {
         )
     }
 
-    /// What etcd logged: errors only.
+    /// Returns etcd's log, which contains only errors.
     pub(crate) fn etcd_log(&mut self) -> String {
         let lines = self.etcd.node.logged("");
         lines.iter().map(|line| format!("{line}\n")).collect()

@@ -1,8 +1,7 @@
-//! Random work on a watch stream with many watchers: both servers must tell each watcher the same.
+//! Random operations on a watch stream with many watchers. Both servers must deliver the same events to each watcher.
 //!
-//! Each request is confirmed before the next one is sent, so that both servers do the same in the same order. When a
-//! server sends events, and in how many responses, may differ. So the events of each watcher are gathered, and compared
-//! whenever both servers have sent everything.
+//! Each request is confirmed before the next is sent, so both servers process them in the same order. The timing and
+//! batching of events may differ, so the events of each watcher are collected and compared once both servers are idle.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -22,40 +21,40 @@ use tonic::transport::Channel;
 use tonic::{Request, Streaming};
 
 use crate::differential::command::Command;
+use crate::differential::connection::{Connection, Outgoing};
 use crate::differential::generate::Generator;
 use crate::differential::run::runtime;
 use crate::differential::servers::Servers;
-use crate::differential::side::{Outgoing, Side};
 
-/// How long a server may take to answer.
-const PATIENCE: Duration = Duration::from_secs(20);
-/// After this time, nothing more comes: every 100 ms, etcd looks for watchers that lag.
-const QUIET: Duration = Duration::from_millis(130);
-/// Steps on one pair of streams, and between two comparisons.
-const STREAM: usize = 250;
-const ROUND: usize = 25;
+/// How long a server may take to respond.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
+/// A stream that is silent for this long is idle. etcd syncs lagging watchers every 100 ms.
+const IDLE_TIMEOUT: Duration = Duration::from_millis(130);
+/// Number of steps per pair of streams, and between two comparisons.
+const STEPS_PER_STREAM: usize = 250;
+const STEPS_PER_ROUND: usize = 25;
 
-/// What a watcher, or the stream itself, was told since the last comparison.
+/// What a watcher, or the stream itself, received since the last comparison.
 #[derive(Clone, Debug, Default, PartialEq)]
-struct Told {
+struct Received {
     events: Vec<Event>,
     /// Header revision, compact revision and reason.
     canceled: Option<(i64, i64, String)>,
 }
 
-/// One server's end of a stream.
-struct End {
+/// The watch stream to one server.
+struct WatchStream {
     requests: Sender<WatchRequest>,
     responses: Streaming<WatchResponse>,
-    told: BTreeMap<i64, Told>,
-    /// The watcher whose last response was only a piece, if the rest has not come yet.
-    pieces: Option<i64>,
-    faults: Vec<String>,
+    received: BTreeMap<i64, Received>,
+    /// The watcher whose last response was a fragment, if the rest has not arrived yet.
+    fragmented: Option<i64>,
+    violations: Vec<String>,
 }
 
-/// The answer to a request.
+/// The response to a create or cancel request.
 #[derive(Clone, Debug, PartialEq)]
-struct Confirmed {
+struct Confirmation {
     watch_id: i64,
     revision: i64,
     created: bool,
@@ -64,48 +63,49 @@ struct Confirmed {
     reason: String,
 }
 
-impl End {
-    async fn open(side: &Side) -> Self {
+impl WatchStream {
+    async fn open(connection: &Connection) -> Self {
         let (requests, outgoing) = channel(4);
-        let mut watches =
-            holdfast_proto::etcd::etcdserverpb::watch_client::WatchClient::new(side.channel());
-        // etcd sends no headers before its first response, so each stream begins with a watcher.
+        let mut watches = holdfast_proto::etcd::etcdserverpb::watch_client::WatchClient::new(
+            connection.channel(),
+        );
+        // etcd sends no headers before its first response, so each stream starts with a watcher.
         let first = union(RequestUnion::CreateRequest(WatchCreateRequest {
             key: "first".into(),
-            watch_id: FIRST,
+            watch_id: FIRST_WATCH_ID,
             ..WatchCreateRequest::default()
         }));
         requests.send(first).await.unwrap();
         let responses = watches.watch(Request::new(Outgoing(outgoing)));
-        let mut end = Self {
+        let mut stream = Self {
             requests,
             responses: responses.await.unwrap().into_inner(),
-            told: BTreeMap::new(),
-            pieces: None,
-            faults: Vec::new(),
+            received: BTreeMap::new(),
+            fragmented: None,
+            violations: Vec::new(),
         };
-        end.confirmed().await;
-        end
+        stream.next_confirmation().await;
+        stream
     }
 
-    async fn ask(&mut self, request: RequestUnion) {
+    async fn send(&mut self, request: RequestUnion) {
         self.requests.send(union(request)).await.unwrap();
     }
 
-    /// The next response within `patience`.
-    async fn next(&mut self, patience: Duration) -> Option<WatchResponse> {
-        let next = timeout(patience, self.responses.message()).await.ok()?;
-        Some(next.unwrap().expect("a watch does not end"))
+    /// Returns the next response, or `None` if none arrives in time.
+    async fn next(&mut self, max_wait: Duration) -> Option<WatchResponse> {
+        let next = timeout(max_wait, self.responses.message()).await.ok()?;
+        Some(next.unwrap().expect("the watch ended unexpectedly"))
     }
 
-    /// Reads on to the answer to a request, and gathers what comes before it.
-    async fn confirmed(&mut self) -> Confirmed {
+    /// Reads up to the next confirmation, collecting the responses before it.
+    async fn next_confirmation(&mut self) -> Confirmation {
         loop {
-            let Some(response) = self.next(PATIENCE).await else {
-                panic!("a request is not answered")
+            let Some(response) = self.next(RESPONSE_TIMEOUT).await else {
+                panic!("timed out waiting for a confirmation")
             };
             if response.created || (response.canceled && response.compact_revision == 0) {
-                return Confirmed {
+                return Confirmation {
                     watch_id: response.watch_id,
                     revision: response.header.unwrap_or_default().revision,
                     created: response.created,
@@ -114,51 +114,52 @@ impl End {
                     reason: response.cancel_reason,
                 };
             }
-            self.gather(response);
+            self.record(response);
         }
     }
 
-    fn gather(&mut self, response: WatchResponse) {
+    fn record(&mut self, response: WatchResponse) {
         let revision = response.header.unwrap_or_default().revision;
-        let told = self.told.entry(response.watch_id).or_default();
-        let newest = response.events.iter().filter_map(|event| event.kv.as_ref());
-        let newest = newest.map(|kv| kv.mod_revision).max().unwrap_or(0);
+        let received = self.received.entry(response.watch_id).or_default();
+        let latest = response.events.iter().filter_map(|event| event.kv.as_ref());
+        let latest = latest.map(|kv| kv.mod_revision).max().unwrap_or(0);
         if response.canceled {
             let reason = response.cancel_reason;
-            told.canceled = Some((revision, response.compact_revision, reason));
+            received.canceled = Some((revision, response.compact_revision, reason));
         } else if response.events.is_empty() {
-            self.faults
-                .push(format!("nothing for {}", response.watch_id));
-        } else if newest > revision {
-            self.faults
-                .push(format!("{newest} in a response at {revision}"));
+            self.violations
+                .push(format!("an empty response for {}", response.watch_id));
+        } else if latest > revision {
+            self.violations
+                .push(format!("{latest} in a response at {revision}"));
         }
-        if self.pieces.is_some_and(|id| id != response.watch_id) {
-            self.faults.push("a response between two pieces".to_owned());
+        if self.fragmented.is_some_and(|id| id != response.watch_id) {
+            self.violations
+                .push("a response between two fragments".to_owned());
         }
-        self.pieces = response.fragment.then_some(response.watch_id);
-        told.events.extend(response.events);
+        self.fragmented = response.fragment.then_some(response.watch_id);
+        received.events.extend(response.events);
     }
 
-    /// Asks for progress: the watcher id, the revision and the number of events in the answer.
+    /// Requests progress. Returns the watch ID, revision and event count of the response.
     async fn progress(&mut self) -> Option<(i64, i64, usize)> {
-        self.ask(RequestUnion::ProgressRequest(WatchProgressRequest {}))
+        self.send(RequestUnion::ProgressRequest(WatchProgressRequest {}))
             .await;
-        let response = self.next(QUIET).await?;
+        let response = self.next(IDLE_TIMEOUT).await?;
         let revision = response.header.unwrap_or_default().revision;
         Some((response.watch_id, revision, response.events.len()))
     }
 
-    /// Gathers until nothing comes for a while.
-    async fn settle(&mut self) {
-        while let Some(response) = self.next(QUIET).await {
-            self.gather(response);
+    /// Collects responses until the stream is idle.
+    async fn drain(&mut self) {
+        while let Some(response) = self.next(IDLE_TIMEOUT).await {
+            self.record(response);
         }
     }
 }
 
-/// The id of a watcher that each stream begins with.
-const FIRST: i64 = i64::MAX;
+/// The ID of the watcher that each stream starts with.
+const FIRST_WATCH_ID: i64 = i64::MAX;
 
 fn union(request: RequestUnion) -> WatchRequest {
     WatchRequest {
@@ -166,188 +167,197 @@ fn union(request: RequestUnion) -> WatchRequest {
     }
 }
 
-/// Removes previous values from Holdfast's events if a compaction made etcd leave them out. See
+/// Removes previous values from Holdfast's events where etcd omitted them because of a compaction. See
 /// `docs/compatibility.md`.
-fn without_compacted(etcd: &Told, holdfast: &Told, compacted: i64) -> Told {
-    let mut told = holdfast.clone();
-    for (event, other) in told.events.iter_mut().zip(&etcd.events) {
+fn without_compacted(etcd: &Received, holdfast: &Received, compacted: i64) -> Received {
+    let mut received = holdfast.clone();
+    for (event, other) in received.events.iter_mut().zip(&etcd.events) {
         let revision = event.kv.as_ref().map_or(0, |kv| kv.mod_revision);
         if other.prev_kv.is_none() && revision <= compacted {
             event.prev_kv = None;
         }
     }
-    told
+    received
 }
 
-/// How often something happened.
-type Tally = BTreeMap<&'static str, usize>;
+/// Counts of what happened during a run.
+type Stats = BTreeMap<&'static str, usize>;
 
-/// Two servers, a stream to each, and what was done.
+/// Two servers, a stream to each, and the operations so far.
 struct Run {
     generator: Generator,
-    sides: [Side; 2],
+    connections: [Connection; 2],
     kvs: [KvClient<Channel>; 2],
-    ends: [End; 2],
-    /// Watchers that exist.
+    streams: [WatchStream; 2],
+    /// The active watchers.
     watchers: BTreeSet<i64>,
-    /// Ids of watchers that a compaction has ended.
+    /// IDs of the watchers that a compaction has canceled.
     compacted: BTreeSet<i64>,
-    /// What was done on these streams, to help explain a difference.
-    done: Vec<String>,
-    tally: Tally,
+    /// The operations on these streams, printed on failure.
+    history: Vec<String>,
+    stats: Stats,
 }
 
 impl Run {
     async fn start(seed: u64, servers: &mut Servers) -> Self {
         let (etcd, holdfast) = servers.connect().await;
-        let sides = [etcd, holdfast];
-        let kvs = [&sides[0], &sides[1]].map(|side| KvClient::new(side.channel()));
-        let ends = [End::open(&sides[0]).await, End::open(&sides[1]).await];
+        let connections = [etcd, holdfast];
+        let kvs = [&connections[0], &connections[1]]
+            .map(|connection| KvClient::new(connection.channel()));
+        let streams = [
+            WatchStream::open(&connections[0]).await,
+            WatchStream::open(&connections[1]).await,
+        ];
         Self {
             generator: Generator::new(seed),
-            sides,
+            connections,
             kvs,
-            ends,
+            streams,
             watchers: BTreeSet::new(),
             compacted: BTreeSet::new(),
-            done: Vec::new(),
-            tally: Tally::new(),
+            history: Vec::new(),
+            stats: Stats::new(),
         }
     }
 
-    fn count(&mut self, what: &'static str, by: usize) {
-        *self.tally.entry(what).or_default() += by;
+    fn count(&mut self, label: &'static str, amount: usize) {
+        *self.stats.entry(label).or_default() += amount;
     }
 
-    /// Fails if the two differ, and shows all that was done on the streams.
-    fn same<T: PartialEq + std::fmt::Debug>(&self, what: &str, etcd: &T, holdfast: &T) {
+    /// Asserts that both values are equal, printing all operations on failure.
+    fn assert_same<T: PartialEq + std::fmt::Debug>(&self, label: &str, etcd: &T, holdfast: &T) {
         assert!(
             etcd == holdfast,
-            "{}\n{what} differs\netcd: {etcd:?}\nholdfast: {holdfast:?}",
-            self.done.join("\n")
+            "{}\n{label} differs\netcd: {etcd:?}\nholdfast: {holdfast:?}",
+            self.history.join("\n")
         );
     }
 
     async fn step(&mut self) {
-        match self.generator.random.random_range(0..100) {
+        match self.generator.rng.random_range(0..100) {
             0..25 => self.create().await,
             25..29 => self.cancel().await,
             _ => self.write().await,
         }
     }
 
-    /// Sends the same request to both servers, and compares their answers.
-    async fn confirm(&mut self, request: RequestUnion) -> Confirmed {
-        let mut answers = Vec::new();
-        for end in &mut self.ends {
-            end.ask(request.clone()).await;
-            answers.push(end.confirmed().await);
+    /// Sends the same request to both servers and compares their confirmations.
+    async fn confirm(&mut self, request: RequestUnion) -> Confirmation {
+        let mut responses = Vec::new();
+        for stream in &mut self.streams {
+            stream.send(request.clone()).await;
+            responses.push(stream.next_confirmation().await);
         }
-        self.same("the answer", &answers[0], &answers[1]);
-        answers.remove(0)
+        self.assert_same("the confirmation", &responses[0], &responses[1]);
+        responses.remove(0)
     }
 
     async fn create(&mut self) {
-        let mut create = self.generator.watch_or_follow();
-        create.watch_id = match self.generator.random.random_range(0..20) {
+        let mut create = self.generator.any_watch();
+        create.watch_id = match self.generator.rng.random_range(0..20) {
             0 => -1,
             1 => i64::MIN,
-            2..5 => self.generator.random.random_range(1..30),
+            2..5 => self.generator.rng.random_range(1..30),
             _ => 0,
         };
         if self.generator.compacted > 1 && self.generator.chance(4) {
             create.start_revision = self.generator.compacted - 1;
         }
-        // The id of a watcher that a compaction ended is not used again. See `docs/compatibility.md`.
-        let ends_at_once = (1..self.generator.compacted).contains(&create.start_revision);
-        if ends_at_once || self.compacted.contains(&create.watch_id) {
+        // Do not reuse the ID of a watcher that a compaction canceled. See `docs/compatibility.md`.
+        let is_compacted = (1..self.generator.compacted).contains(&create.start_revision);
+        if is_compacted || self.compacted.contains(&create.watch_id) {
             create.watch_id = 0;
         }
-        self.done.push(format!("{create:?}"));
-        let answer = self.confirm(RequestUnion::CreateRequest(create)).await;
-        if answer.canceled {
-            self.count("refused", 1);
+        self.history.push(format!("{create:?}"));
+        let response = self.confirm(RequestUnion::CreateRequest(create)).await;
+        if response.canceled {
+            self.count("rejected", 1);
         } else {
             self.count("created", 1);
-            self.watchers.insert(answer.watch_id);
-            if ends_at_once {
-                self.compacted.insert(answer.watch_id);
+            self.watchers.insert(response.watch_id);
+            if is_compacted {
+                self.compacted.insert(response.watch_id);
             }
         }
     }
 
     async fn cancel(&mut self) {
-        // A cancelled watcher that lags may or may not get its last events, so compare first.
+        // A lagging watcher may or may not get its last events when it is canceled, so compare first.
         self.compare().await;
         let ids: Vec<i64> = self.watchers.iter().copied().collect();
-        let place = self.generator.random.random_range(0..ids.len() + 1);
-        let watch_id = ids.get(place).copied().unwrap_or(999);
-        self.done.push(format!("cancel {watch_id}"));
+        let index = self.generator.rng.random_range(0..ids.len() + 1);
+        let watch_id = ids.get(index).copied().unwrap_or(999);
+        self.history.push(format!("cancel {watch_id}"));
         let cancel = RequestUnion::CancelRequest(WatchCancelRequest { watch_id });
         if self.watchers.remove(&watch_id) {
             self.confirm(cancel).await;
             self.count("canceled", 1);
         } else {
-            for end in &mut self.ends {
-                end.ask(cancel.clone()).await;
+            for stream in &mut self.streams {
+                stream.send(cancel.clone()).await;
             }
         }
     }
 
     async fn write(&mut self) {
-        let command = match self.generator.random.random_range(0..10) {
+        let command = match self.generator.rng.random_range(0..10) {
             0..5 => Command::Put(self.generator.put()),
             5..7 => Command::DeleteRange(self.generator.delete_range()),
             _ => Command::Txn(self.generator.txn()),
         };
-        self.done.push(format!("{command:?}"));
-        let mut answers = Vec::new();
-        for side in &mut self.sides {
-            answers.push(side.send(command.clone()).await);
+        self.history.push(format!("{command:?}"));
+        let mut responses = Vec::new();
+        for connection in &mut self.connections {
+            responses.push(connection.send(command.clone()).await);
         }
-        self.same(
+        self.assert_same(
             "the revision",
-            &answers[0].revision(),
-            &answers[1].revision(),
+            &responses[0].revision(),
+            &responses[1].revision(),
         );
-        self.generator.learn(&command, &answers[0]);
+        self.generator.observe(&command, &responses[0]);
         self.count("writes", 1);
     }
 
-    /// Waits until nothing more comes, and checks that both servers have sent the same.
+    /// Waits until both streams are idle, and asserts that they delivered the same events.
     async fn compare(&mut self) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + RESPONSE_TIMEOUT;
         loop {
-            let [etcd, holdfast] = &mut self.ends;
-            tokio::join!(etcd.settle(), holdfast.settle());
+            let [etcd, holdfast] = &mut self.streams;
+            tokio::join!(etcd.drain(), holdfast.drain());
             let compacted = self.generator.compacted;
-            let mut told = self.ends[1].told.clone();
-            for (id, etcd) in &self.ends[0].told {
-                if let Some(holdfast) = told.get_mut(id) {
+            let mut received = self.streams[1].received.clone();
+            for (id, etcd) in &self.streams[0].received {
+                if let Some(holdfast) = received.get_mut(id) {
                     *holdfast = without_compacted(etcd, holdfast, compacted);
                 }
             }
-            if self.ends[0].told == told {
+            if self.streams[0].received == received {
                 break;
             }
             if Instant::now() > deadline {
-                // Show only what differs, or nobody would find it.
-                let etcd = self.ends[0].told.clone();
-                let is_same = |id: &i64| etcd.get(id) == told.get(id);
-                let id = etcd.keys().chain(told.keys()).find(|id| !is_same(id));
+                // Print only the first watcher that differs, to keep the output readable.
+                let etcd = self.streams[0].received.clone();
+                let is_same = |id: &i64| etcd.get(id) == received.get(id);
+                let id = etcd.keys().chain(received.keys()).find(|id| !is_same(id));
                 let id = id.unwrap();
-                let [etcd, holdfast] = [&etcd, &told].map(|told| told.get(id).cloned());
-                self.same(&format!("what {id} was told"), &etcd, &holdfast);
+                let [etcd, holdfast] = [&etcd, &received].map(|received| received.get(id).cloned());
+                self.assert_same(&format!("what watcher {id} received"), &etcd, &holdfast);
             }
         }
-        for end in &self.ends {
-            assert_eq!(end.faults, Vec::<String>::new(), "{}", self.done.join("\n"));
+        for stream in &self.streams {
+            assert_eq!(
+                stream.violations,
+                Vec::<String>::new(),
+                "{}",
+                self.history.join("\n")
+            );
         }
-        let told = std::mem::take(&mut self.ends[0].told);
-        self.ends[1].told.clear();
-        for (id, told) in told {
-            self.count("events", told.events.len());
-            if told.canceled.is_some() {
+        let received = std::mem::take(&mut self.streams[0].received);
+        self.streams[1].received.clear();
+        for (id, received) in received {
+            self.count("events", received.events.len());
+            if received.canceled.is_some() {
                 self.count("compacted", 1);
                 self.watchers.remove(&id);
                 self.compacted.insert(id);
@@ -355,35 +365,36 @@ impl Run {
         }
     }
 
-    /// A server reports progress for the whole stream or not at all. In etcd, a watcher without events may lag for a
-    /// while unnoticed. So if only one server is silent, it is asked again.
+    /// A server reports progress for the whole stream or not at all. In etcd, a watcher without events can lag
+    /// unnoticed for a while, so the request is retried if only one server is silent.
     async fn progress(&mut self) {
-        // If a compaction has ended a watcher, etcd thinks that it lags for ever. See `docs/compatibility.md`.
+        // etcd considers a watcher that a compaction canceled to lag forever. See `docs/compatibility.md`.
         if !self.compacted.is_empty() {
             return;
         }
-        self.done.push("progress".to_owned());
-        let mut answers = [None, None];
+        self.history.push("progress".to_owned());
+        let mut responses = [None, None];
         for _ in 0..20 {
-            for (end, answer) in self.ends.iter_mut().zip(&mut answers) {
-                if answer.is_none() {
-                    *answer = end.progress().await;
+            for (stream, response) in self.streams.iter_mut().zip(&mut responses) {
+                if response.is_none() {
+                    *response = stream.progress().await;
                 }
             }
-            if answers[0].is_some() == answers[1].is_some() {
+            if responses[0].is_some() == responses[1].is_some() {
                 break;
             }
         }
-        let [etcd, holdfast] = answers;
-        self.same("the progress", &etcd, &holdfast);
-        let what = match etcd {
+        let [etcd, holdfast] = responses;
+        self.assert_same("the progress", &etcd, &holdfast);
+        let label = match etcd {
             Some(_) => "progress",
             None => "no progress",
         };
-        self.count(what, 1);
+        self.count(label, 1);
     }
 
-    /// Only after a comparison: how far a lagging watcher is may differ between the servers.
+    /// Compacts. Call this only after a comparison, since lagging watchers may be at different revisions on the two
+    /// servers.
     async fn compact(&mut self) {
         let oldest = self.generator.compacted.max(1);
         if oldest >= self.generator.revision {
@@ -391,9 +402,9 @@ impl Run {
         }
         let revision = self
             .generator
-            .random
+            .rng
             .random_range(oldest + 1..=self.generator.revision);
-        self.done.push(format!("compact {revision}"));
+        self.history.push(format!("compact {revision}"));
         for kv in &mut self.kvs {
             let compaction = CompactionRequest {
                 revision,
@@ -406,36 +417,36 @@ impl Run {
 
     /// Replaces both streams.
     async fn reopen(&mut self) {
-        self.ends = [
-            End::open(&self.sides[0]).await,
-            End::open(&self.sides[1]).await,
+        self.streams = [
+            WatchStream::open(&self.connections[0]).await,
+            WatchStream::open(&self.connections[1]).await,
         ];
         self.watchers.clear();
         self.compacted.clear();
-        self.done.clear();
+        self.history.clear();
     }
 }
 
-fn episode(seed: u64, steps: usize) -> Tally {
+fn episode(seed: u64, steps: usize) -> Stats {
     let mut servers = Servers::start(&[]);
     runtime().block_on(async {
         let mut run = Run::start(seed, &mut servers).await;
         for step in 1..=steps {
             run.step().await;
-            if step % ROUND == 0 {
+            if step % STEPS_PER_ROUND == 0 {
                 run.compare().await;
-                match run.generator.random.random_range(0..4) {
+                match run.generator.rng.random_range(0..4) {
                     0 => run.compact().await,
                     1 => run.progress().await,
                     _ => {}
                 }
             }
-            if step % STREAM == 0 {
+            if step % STEPS_PER_STREAM == 0 {
                 run.reopen().await;
             }
         }
         run.compare().await;
-        run.tally
+        run.stats
     })
 }
 
@@ -452,29 +463,29 @@ fn watchers_of_etcd_and_holdfast_get_the_same_events() {
             std::thread::spawn(move || episode(seed, steps / pairs))
         })
         .collect();
-    let mut tally = Tally::new();
+    let mut stats = Stats::new();
     let parts: Vec<_> = threads.into_iter().map(|thread| thread.join()).collect();
     for part in parts {
         let part = part.unwrap_or_else(|_| {
             panic!("watches differ, see above; SEED={seed} WATCH_STEPS={steps} PAIRS={pairs}")
         });
-        for (what, count) in part {
-            *tally.entry(what).or_default() += count;
+        for (label, count) in part {
+            *stats.entry(label).or_default() += count;
         }
     }
-    println!("{tally:?} in {:?}: no difference", started.elapsed());
+    println!("{stats:?} in {:?}: no difference", started.elapsed());
     if steps >= 4_000 {
-        for (what, least) in [
+        for (label, minimum) in [
             ("events", 4_000),
             ("created", 400),
-            ("refused", 50),
+            ("rejected", 50),
             ("canceled", 50),
             ("compacted", 5),
             ("progress", 1),
             ("no progress", 1),
         ] {
-            let found = tally.get(what).copied().unwrap_or(0);
-            assert!(found >= least, "only {found} of {what}: {tally:?}");
+            let found = stats.get(label).copied().unwrap_or(0);
+            assert!(found >= minimum, "only {found} of {label}: {stats:?}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Random transactions: nested, with every compare, and with or without two writes of the same key.
+//! Generates random transactions: nested, with every compare type, and with or without duplicate keys.
 
 use std::collections::BTreeSet;
 
@@ -10,12 +10,12 @@ use rand::Rng;
 
 use crate::differential::generate::Generator;
 
-/// How a transaction is made.
+/// Options for generating one transaction.
 struct Plan {
-    /// Keys that the transaction writes; None if it may write a key twice.
+    /// The keys written so far, or `None` if duplicate keys are allowed.
     written: Option<BTreeSet<Bytes>>,
     reads_only: bool,
-    /// Whether ranges ask for revisions that may not exist.
+    /// Whether ranges may request revisions that do not exist.
     has_revisions: bool,
 }
 
@@ -27,7 +27,7 @@ impl Generator {
             has_revisions: self.chance(15),
         };
         let mut txn = if self.chance(2) {
-            self.tower(&mut plan)
+            self.deeply_nested(&mut plan)
         } else {
             self.txn_at(&mut plan, 0)
         };
@@ -38,7 +38,7 @@ impl Generator {
     }
 
     fn txn_at(&mut self, plan: &mut Plan, depth: u32) -> TxnRequest {
-        let compares = self.random.random_range(0..3);
+        let compares = self.rng.random_range(0..3);
         let compare = (0..compares).map(|_| self.compare()).collect();
         TxnRequest {
             compare,
@@ -47,12 +47,12 @@ impl Generator {
         }
     }
 
-    /// Transactions nested in each other: as deep as the limit of operations allows, or deeper.
-    fn tower(&mut self, plan: &mut Plan) -> TxnRequest {
+    /// Generates a chain of transactions that is nested up to the operation limit, or beyond.
+    fn deeply_nested(&mut self, plan: &mut Plan) -> TxnRequest {
         let mut txn = self.txn_at(plan, 9);
-        for _ in 0..self.random.random_range(4..14) {
+        for _ in 0..self.rng.random_range(4..14) {
             let inner = op(Request::RequestTxn(txn));
-            let compare = (0..self.random.random_range(0..2)).map(|_| self.compare());
+            let compare = (0..self.rng.random_range(0..2)).map(|_| self.compare());
             let compare = compare.collect();
             let (mut success, mut failure) = (vec![], vec![]);
             if self.chance(75) {
@@ -70,24 +70,24 @@ impl Generator {
     }
 
     fn ops(&mut self, plan: &mut Plan, depth: u32) -> Vec<RequestOp> {
-        let count = match self.random.random_range(0..100) {
+        let count = match self.rng.random_range(0..100) {
             0..20 => 0,
-            20..94 => self.random.random_range(1..5),
-            // Around the limit of operations.
-            _ => self.random.random_range(8..14),
+            20..94 => self.rng.random_range(1..5),
+            // Near the operation limit.
+            _ => self.rng.random_range(8..14),
         };
         (0..count).map(|_| self.op(plan, depth)).collect()
     }
 
     fn op(&mut self, plan: &mut Plan, depth: u32) -> RequestOp {
-        if self.random.random_ratio(1, 400) {
+        if self.rng.random_ratio(1, 400) {
             return RequestOp { request: None };
         }
-        // On average, each transaction must have less than one nested one, or this would not end.
-        if self.random.random_ratio(1, 6 + depth) && !plan.reads_only {
+        // Each transaction must average less than one nested transaction, or the recursion would not terminate.
+        if self.rng.random_ratio(1, 6 + depth) && !plan.reads_only {
             return op(Request::RequestTxn(self.txn_at(plan, depth + 1)));
         }
-        op(match self.random.random_range(0..100) {
+        op(match self.rng.random_range(0..100) {
             _ if plan.reads_only => Request::RequestRange(self.range_in(plan)),
             0..35 => Request::RequestRange(self.range_in(plan)),
             35..75 => {
@@ -114,7 +114,7 @@ impl Generator {
         }
     }
 
-    /// A key that the transaction does not write yet, if the plan asks for one.
+    /// Returns a key that the transaction does not write yet, if the plan forbids duplicates.
     fn unwritten(&mut self, plan: &mut Plan, mut key: Bytes) -> Bytes {
         let Some(written) = &mut plan.written else {
             return key;
@@ -135,28 +135,28 @@ impl Generator {
         } else {
             self.range_end(&key)
         };
-        let target = match self.random.random_range(0..100) {
-            0..97 => self.random.random_range(0..5),
+        let target = match self.rng.random_range(0..100) {
+            0..97 => self.rng.random_range(0..5),
             97 => 5,
             98 => -1,
             _ => i32::MAX,
         };
-        // The union mostly suits the target.
-        let of = match self.random.random_range(0..20) {
-            0 => self.random.random_range(0..6),
+        // The union usually matches the target.
+        let union_kind = match self.rng.random_range(0..20) {
+            0 => self.rng.random_range(0..6),
             _ => target,
         };
-        let target_union = match of {
-            0 => Some(TargetUnion::Version(self.random.random_range(-1..5))),
+        let target_union = match union_kind {
+            0 => Some(TargetUnion::Version(self.rng.random_range(-1..5))),
             1 => Some(TargetUnion::CreateRevision(self.some_revision())),
             2 => Some(TargetUnion::ModRevision(self.some_revision())),
             3 => Some(TargetUnion::Value(self.value())),
-            4 => Some(TargetUnion::Lease(self.random.random_range(-1..2))),
+            4 => Some(TargetUnion::Lease(self.rng.random_range(-1..2))),
             _ => None,
         };
         Compare {
-            result: match self.random.random_range(0..100) {
-                0..97 => self.random.random_range(0..4),
+            result: match self.rng.random_range(0..100) {
+                0..97 => self.rng.random_range(0..4),
                 97 => 4,
                 _ => -1,
             },
@@ -167,12 +167,12 @@ impl Generator {
         }
     }
 
-    /// A revision to compare with, close enough to those of the keys that both outcomes happen.
+    /// Generates a revision close enough to those of the keys that comparisons go both ways.
     fn some_revision(&mut self) -> i64 {
-        match self.random.random_range(0..10) {
+        match self.rng.random_range(0..10) {
             0..3 => 0,
             3 => -1,
-            4..9 => (self.revision - self.random.random_range(0..60)).max(0),
+            4..9 => (self.revision - self.rng.random_range(0..60)).max(0),
             _ => self.revision + 1,
         }
     }
@@ -187,9 +187,9 @@ fn has_put(txn: &TxnRequest) -> bool {
     })
 }
 
-/// Gives open-ended deletes an end after all keys. etcd's check for keys written twice takes an open end for a plain
-/// key, so it accepts a put after such a delete. etcd then panics if the put keeps the deleted value. After a
-/// compaction at the put's revision, etcd removes what the put wrote, and panics when that is read.
+/// Bounds open-ended deletes with an end after all keys. etcd's duplicate key check treats an open end as a plain key,
+/// so it accepts a put after such a delete, and then panics if the put keeps the deleted value. After a compaction at
+/// the put's revision, etcd also removes what the put wrote, and panics when it is read.
 fn close_deletes(txn: &mut TxnRequest) {
     for op in txn.success.iter_mut().chain(&mut txn.failure) {
         match &mut op.request {

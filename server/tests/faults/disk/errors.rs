@@ -1,4 +1,4 @@
-//! A disk that refuses reads, writes and syncs, or is slow.
+//! Failing reads, writes and syncs, and slow disks.
 
 use std::path::Path;
 use std::time::Duration;
@@ -7,10 +7,12 @@ use holdfast_client::{Client, ListOptions, Options};
 use holdfast_testkit::Node;
 use holdfast_testkit::fault::Fault;
 
-use crate::disk::template::{ADVICE, FLAGS, Outcome, Template, connect, name_of, named, outcome};
+use crate::disk::template::{
+    ADVICE, FLAGS, Outcome, Template, connect, file_name, files_matching, outcome,
+};
 
-/// Puts until the node is gone; gives what was acknowledged.
-async fn put_until_it_stops(client: &Client, prefix: &str, bytes: usize) -> Vec<(String, i64)> {
+/// Writes until the node stops, and returns the acknowledged writes.
+async fn put_until_stopped(client: &Client, prefix: &str, bytes: usize) -> Vec<(String, i64)> {
     let mut acknowledged = Vec::new();
     for number in 0..200 {
         let key = format!("{prefix}/{number}");
@@ -22,8 +24,8 @@ async fn put_until_it_stops(client: &Client, prefix: &str, bytes: usize) -> Vec<
     panic!("the node never stopped");
 }
 
-/// Waits for the end of a node that must end by itself; gives the reason.
-fn reason(node: Node) -> String {
+/// Waits for a node to stop on a fatal error, and returns the reason.
+fn stop_reason(node: Node) -> String {
     let (code, log) = node.wait();
     let text = log.join("\n");
     assert_eq!(code, Some(1), "{text}");
@@ -39,7 +41,7 @@ fn has_advice(text: &str) -> bool {
     ADVICE.iter().any(|advice| text.contains(advice))
 }
 
-async fn assert_there(data: &Path, acknowledged: &[(String, i64)]) {
+async fn assert_persisted(data: &Path, acknowledged: &[(String, i64)]) {
     let node = Node::start_with(data, &FLAGS);
     let client = connect(&node).await;
     for (key, revision) in acknowledged {
@@ -53,8 +55,8 @@ async fn the_error_names_a_file_that_cannot_be_read() {
     let template = Template::new().await;
     for part in [".wal", ".sst", "MANIFEST"] {
         let copy = template.copy();
-        // The first table is one of the large family, and the first segment one with entries.
-        let file = named(copy.path(), part).remove(0);
+        // The first table belongs to the large column family, and the first segment has entries.
+        let file = files_matching(copy.path(), part).remove(0);
         let path = file.display().to_string();
         let wrapper = ["strace", "-D", "-f", "-qq", "-o", "/dev/null", "-P", &path];
         let inject = [
@@ -68,7 +70,7 @@ async fn the_error_names_a_file_that_cannot_be_read() {
         let text = log.join("\n");
         assert_eq!(code, Some(1), "{part}: {text}");
         assert!(!text.contains("panicked"), "{text}");
-        assert!(text.contains(&name_of(&file)), "{part}: {text}");
+        assert!(text.contains(&file_name(&file)), "{part}: {text}");
         assert!(has_advice(&text), "{part}: {text}");
         assert!(
             text.to_lowercase().contains("input/output error"),
@@ -83,7 +85,7 @@ async fn the_error_names_a_file_that_cannot_be_read() {
 async fn a_failed_read_stops_a_running_node() {
     let template = Template::new().await;
     let copy = template.copy();
-    let tables = named(copy.path(), ".sst");
+    let tables = files_matching(copy.path(), ".sst");
     let node = Node::start_with(copy.path(), &FLAGS);
     let client = connect(&node).await;
     let tables: Vec<&Path> = tables.iter().map(AsRef::as_ref).collect();
@@ -95,7 +97,7 @@ async fn a_failed_read_stops_a_running_node() {
     let error = client
         .list_with(holdfast_client::Keys::prefix("large"), past)
         .await;
-    // At revision 30 there is no large key yet, so no table is needed. At 66 there is one.
+    // At revision 30 no large key exists yet, so no table is read. At revision 66 one does.
     let error = match error {
         Ok(list) => {
             assert!(list.kvs.is_empty());
@@ -110,8 +112,8 @@ async fn a_failed_read_stops_a_running_node() {
         }
         Err(error) => Err(error),
     };
-    assert!(error.is_err(), "a list without its table");
-    let text = tokio::task::block_in_place(|| reason(node));
+    assert!(error.is_err(), "the list should fail without its table");
+    let text = tokio::task::block_in_place(|| stop_reason(node));
     assert!(
         text.contains(".sst") && text.contains("Input/output error"),
         "{text}"
@@ -123,76 +125,79 @@ async fn a_failed_read_stops_a_running_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failed_write_stops_the_node_and_no_acknowledged_write_is_lost() {
-    // The log cannot be written: it fails in the second segment, so that a change of segments lies before the fault.
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
+    // Log writes fail. The fault is in the second segment, so that a segment rotation precedes it.
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
     assert!(Node::start_with(&data, &FLAGS).terminate().success());
     let node = Node::start_with(&data, &FLAGS);
     let client = connect(&node).await;
     let second = data.join("member/wal/0000000002.wal");
     let fault = Fault::new(&node, &[&second], "pwrite64", "error=EIO");
-    let acknowledged = put_until_it_stops(&client, "log", 400_000).await;
+    let acknowledged = put_until_stopped(&client, "log", 400_000).await;
     assert!(!acknowledged.is_empty());
-    let text = tokio::task::block_in_place(|| reason(node));
+    let text = tokio::task::block_in_place(|| stop_reason(node));
     assert!(
         text.contains("the raft log cannot be written") && text.contains("os error 5"),
         "{text}"
     );
     drop(fault);
-    assert_there(&data, &acknowledged).await;
+    assert_persisted(&data, &acknowledged).await;
 
-    // The database cannot be written: the sync of its folder fails after a flush.
+    // Database writes fail: the directory sync after a flush returns an error.
     let node = Node::start_with(&data, &FLAGS);
     let client = connect(&node).await;
     let database = data.join("member/db");
     let fault = Fault::new(&node, &[&database], "fsync,fdatasync", "error=EIO");
-    let more = put_until_it_stops(&client, "state", 1_000_000).await;
+    let more = put_until_stopped(&client, "state", 1_000_000).await;
     assert!(!more.is_empty());
-    let text = tokio::task::block_in_place(|| reason(node));
+    let text = tokio::task::block_in_place(|| stop_reason(node));
     assert!(
         text.contains("IO error") && text.contains("Input/output error"),
         "{text}"
     );
     drop(fault);
     let acknowledged = [acknowledged, more].concat();
-    assert_there(&data, &acknowledged).await;
+    assert_persisted(&data, &acknowledged).await;
 
-    // A flush cannot write its new tables, whose names count up.
+    // A flush cannot write its new tables, which are numbered sequentially.
     let node = Node::start_with(&data, &FLAGS);
     let client = connect(&node).await;
-    let number = |file: &Path| name_of(file)[..6].parse::<u32>().unwrap();
-    let newest = named(&data, ".sst").iter().map(|file| number(file)).max();
-    let next = newest.unwrap()..newest.unwrap() + 60;
+    let number = |file: &Path| file_name(file)[..6].parse::<u32>().unwrap();
+    let latest = files_matching(&data, ".sst")
+        .iter()
+        .map(|file| number(file))
+        .max();
+    let next = latest.unwrap()..latest.unwrap() + 60;
     let tables: Vec<_> = next
         .map(|number| database.join(format!("{:06}.sst", number + 1)))
         .collect();
     let tables: Vec<&Path> = tables.iter().map(AsRef::as_ref).collect();
     let fault = Fault::new(&node, &tables, "write,pwrite64", "error=EIO");
-    let more = put_until_it_stops(&client, "table", 1_000_000).await;
+    let more = put_until_stopped(&client, "table", 1_000_000).await;
     assert!(!more.is_empty());
-    let text = tokio::task::block_in_place(|| reason(node));
+    let text = tokio::task::block_in_place(|| stop_reason(node));
     assert!(
         text.contains(".sst") && text.contains("Input/output error"),
         "{text}"
     );
     drop(fault);
-    assert_there(&data, &[acknowledged, more].concat()).await;
+    assert_persisted(&data, &[acknowledged, more].concat()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn on_a_slow_disk_only_writes_wait_and_a_late_write_has_an_unknown_outcome() {
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
+async fn slow_disk_blocks_only_writes_and_a_timed_out_write_has_an_unknown_outcome() {
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
     let node = Node::start_with(&data, &FLAGS);
     let client = connect(&node).await;
     client.put("key", "before").await.unwrap();
-    // Longer than a request may take (7 s).
+    // Longer than the server's request timeout of 7 s.
     let fault = Fault::new(&node, &[], "fdatasync", "delay_enter=9s:when=1");
-    let patient = Options {
+    let long_timeout = Options {
         request_timeout: Duration::from_secs(30),
         ..Options::default()
     };
-    let writer = patient.connect(node.endpoint.clone()).await.unwrap();
+    let writer = long_timeout.connect(node.endpoint.clone()).await.unwrap();
     let late = tokio::spawn(async move { writer.put("key", "late").await });
     tokio::time::sleep(Duration::from_millis(500)).await;
     for _ in 0..20 {
@@ -206,10 +211,10 @@ async fn on_a_slow_disk_only_writes_wait_and_a_late_write_has_an_unknown_outcome
         "{error}"
     );
     drop(fault);
-    // The node continues by itself. The write that timed out may happen, and here it does.
+    // The node recovers by itself. A write that timed out may still be applied, and this one is.
     let revision = client.put("other", "after").await.unwrap();
     let late = client.get("key").await.unwrap().unwrap();
     assert_eq!((&late.value[..], revision), (&b"late"[..], 4));
     node.kill();
-    assert_there(&data, &[("key".to_owned(), 3), ("other".to_owned(), 4)]).await;
+    assert_persisted(&data, &[("key".to_owned(), 3), ("other".to_owned(), 4)]).await;
 }

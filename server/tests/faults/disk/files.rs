@@ -1,36 +1,37 @@
-//! Files that are gone, cut short, or of an earlier time.
+//! Missing, truncated and stale files.
 
 use std::fs;
 
 use holdfast_testkit::Node;
 
 use crate::disk::template::{
-    FLAGS, Outcome, Template, connect, copy_folder, files, name_of, named, outcome, read_all,
+    FLAGS, Outcome, Template, connect, copy_dir, file_name, files, files_matching, outcome,
+    read_all,
 };
 
-/// Files that carry nothing: without them a node starts as if nothing had happened.
-fn is_dispensable(name: &str, blank: &str) -> bool {
-    name == blank
+/// Returns whether a node starts normally without this file.
+fn is_dispensable(name: &str, preallocated: &str) -> bool {
+    name == preallocated
         || matches!(name, "lock" | "ballast" | "LOCK" | "LOG" | "IDENTITY")
         || name.starts_with("LOG.old")
-        // Only other members ask for what they hold.
+        // Only other members need their contents.
         || matches!(name, "starts" | "start")
-        // RocksDB's own write-ahead log, which is off.
+        // RocksDB's own write-ahead log, which is disabled.
         || name.ends_with(".log")
         || name.starts_with("OPTIONS-")
 }
 
-/// The segment that was made in advance: it holds nothing.
-fn blank(template: &Template) -> String {
-    name_of(named(&template.data(), ".wal").last().unwrap())
+/// Returns the name of the preallocated, empty segment.
+fn preallocated(template: &Template) -> String {
+    file_name(files_matching(&template.data(), ".wal").last().unwrap())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_missing_file_is_reported_or_not_needed() {
     let template = Template::new().await;
-    let blank = blank(&template);
+    let preallocated = preallocated(&template);
     for file in files(&template.data()) {
-        let name = name_of(&file);
+        let name = file_name(&file);
         let copy = template.copy();
         fs::remove_file(
             copy.path()
@@ -39,46 +40,49 @@ async fn a_missing_file_is_reported_or_not_needed() {
         .unwrap();
         match outcome(copy.path(), &template.expected).await {
             Outcome::Harmless => {
-                assert!(is_dispensable(&name, &blank), "{name} is not needed?");
+                assert!(
+                    is_dispensable(&name, &preallocated),
+                    "{name} is not needed?"
+                );
                 continue;
             }
-            Outcome::Refused(text) => {
-                assert!(!is_dispensable(&name, &blank), "{name}: {text}");
+            Outcome::FailedToStart(text) => {
+                assert!(!is_dispensable(&name, &preallocated), "{name}: {text}");
                 assert!(text.contains(&name), "{name} is not named: {text}");
             }
             other => panic!("{name}: {other:?}"),
         }
-        // A refused start changed nothing: with the file back, everything is there.
-        let back = copy
+        // The failed start changed nothing: once the file is back, all data is intact.
+        let restored = copy
             .path()
             .join(file.strip_prefix(template.data()).unwrap());
-        fs::copy(&file, &back).unwrap();
+        fs::copy(&file, &restored).unwrap();
         let found = outcome(copy.path(), &template.expected).await;
         assert!(matches!(found, Outcome::Harmless), "{name}: {found:?}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_file_cut_in_half_is_noticed_or_not_needed() {
+async fn truncated_file_is_detected_or_not_needed() {
     let template = Template::new().await;
-    let blank = blank(&template);
+    let preallocated = preallocated(&template);
     for file in files(&template.data()) {
-        let name = name_of(&file);
+        let name = file_name(&file);
         let size = fs::metadata(&file).unwrap().len();
         let copy = template.copy();
-        let cut = copy
+        let truncated = copy
             .path()
             .join(file.strip_prefix(template.data()).unwrap());
-        let cut = fs::OpenOptions::new().write(true).open(cut).unwrap();
-        cut.set_len(size / 2).unwrap();
+        let truncated = fs::OpenOptions::new().write(true).open(truncated).unwrap();
+        truncated.set_len(size / 2).unwrap();
         match outcome(copy.path(), &template.expected).await {
-            // Half a manifest is an older one; the log has what came later, as long as it was not purged.
+            // Half a manifest is an older manifest. The Raft log replays the rest, unless it was purged.
             Outcome::Harmless => assert!(
-                is_dispensable(&name, &blank) || name.starts_with("MANIFEST"),
+                is_dispensable(&name, &preallocated) || name.starts_with("MANIFEST"),
                 "{name} is not needed?"
             ),
-            Outcome::Refused(text) => {
-                assert!(!is_dispensable(&name, &blank), "{name}: {text}");
+            Outcome::FailedToStart(text) => {
+                assert!(!is_dispensable(&name, &preallocated), "{name}: {text}");
                 let is_named =
                     text.contains(&name) || name.starts_with("MANIFEST") || name == "CURRENT";
                 assert!(is_named, "{name} is not named: {text}");
@@ -89,9 +93,9 @@ async fn a_file_cut_in_half_is_noticed_or_not_needed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_older_copy_of_database_or_log_is_refused_or_brought_up_to_date() {
-    let folder = tempfile::tempdir().unwrap();
-    let (data, early) = (folder.path().join("data"), folder.path().join("early"));
+async fn stale_database_or_log_is_rejected_or_caught_up() {
+    let dir = tempfile::tempdir().unwrap();
+    let (data, early) = (dir.path().join("data"), dir.path().join("early"));
     let put = async |from: i64, to: i64| {
         let node = Node::start_with(&data, &FLAGS);
         let client = connect(&node).await;
@@ -106,32 +110,32 @@ async fn an_older_copy_of_database_or_log_is_refused_or_brought_up_to_date() {
         all
     };
     let before = put(0, 50).await;
-    copy_folder(&data, &early);
+    copy_dir(&data, &early);
     let after = put(50, 100).await;
-    let late = folder.path().join("late");
-    copy_folder(&data, &late);
+    let late = dir.path().join("late");
+    copy_dir(&data, &late);
     let member = data.join("member");
 
-    // An older database: the log has the rest.
-    copy_folder(&early.join("member/db"), &member.join("db"));
+    // A stale database: the log replays the rest.
+    copy_dir(&early.join("member/db"), &member.join("db"));
     assert!(matches!(outcome(&data, &after).await, Outcome::Harmless));
 
-    // An older log: the state is ahead of it, and the log may have lost even more than the state has.
-    copy_folder(&late, &data);
-    copy_folder(&early.join("member/wal"), &member.join("wal"));
+    // A stale log: the database is ahead of it, and the log may have lost even entries that the database lacks.
+    copy_dir(&late, &data);
+    copy_dir(&early.join("member/wal"), &member.join("wal"));
     let found = outcome(&data, &after).await;
-    let Outcome::Refused(text) = &found else {
+    let Outcome::FailedToStart(text) = &found else {
         panic!("{found:?}");
     };
     assert!(text.contains("member/wal is an old copy"), "{text}");
 
-    // A missing database is like an older one.
-    copy_folder(&late, &data);
+    // A missing database is handled like a stale one.
+    copy_dir(&late, &data);
     fs::remove_dir_all(member.join("db")).unwrap();
     assert!(matches!(outcome(&data, &after).await, Outcome::Harmless));
 
-    // The whole folder is older: nothing on this node knows of what is gone. The node is exactly what it was then.
-    copy_folder(&early, &data);
-    assert!(before.newest() < after.newest());
+    // The whole directory is stale. The node cannot detect this by itself, and serves exactly the old state.
+    copy_dir(&early, &data);
+    assert!(before.latest() < after.latest());
     assert!(matches!(outcome(&data, &before).await, Outcome::Harmless));
 }

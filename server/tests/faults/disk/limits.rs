@@ -1,4 +1,4 @@
-//! Limits of the process: few open files, little memory.
+//! Resource limits on open files and address space.
 
 use std::time::Duration;
 
@@ -8,8 +8,8 @@ use serde_json::Value;
 
 use crate::disk::template::{FLAGS, Template, connect, read_all};
 
-/// Starts a node that must refuse to start, and returns its error.
-fn refused(wrapper: &[&str], data: &std::path::Path) -> String {
+/// Starts a node that must fail to start, and returns its error.
+fn startup_error(wrapper: &[&str], data: &std::path::Path) -> String {
     let (code, log) = Node::launch(wrapper, data, &FLAGS).wait();
     let text = log.join("\n");
     assert_eq!(code, Some(1), "{text}");
@@ -21,12 +21,12 @@ fn refused(wrapper: &[&str], data: &std::path::Path) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_may_open_few_files_closes_idle_connections_and_works() {
+async fn node_with_a_low_file_limit_evicts_idle_connections() {
     let template = Template::new().await;
     let copy = template.copy();
-    let error = refused(&["prlimit", "--nofile=100:100"], copy.path());
-    for words in ["only 100 files open", "ulimit -n 1024", "LimitNOFILE"] {
-        assert!(error.contains(words), "no {words:?} in: {error}");
+    let error = startup_error(&["prlimit", "--nofile=100:100"], copy.path());
+    for fragment in ["only 100 files open", "ulimit -n 1024", "LimitNOFILE"] {
+        assert!(error.contains(fragment), "no {fragment:?} in: {error}");
     }
 
     // The soft limit is raised to the hard one.
@@ -34,7 +34,7 @@ async fn a_node_that_may_open_few_files_closes_idle_connections_and_works() {
     node.wait_for_log("few files may be open");
     let client = connect(&node).await;
     assert!(read_all(&client).await.unwrap() == template.expected);
-    // Each client has a connection of its own. If there is no place for it, it waits until an idle one is closed.
+    // Each client has its own connection. If no slot is free, it waits until an idle connection is evicted.
     let mut clients = Vec::new();
     let options = Options {
         request_timeout: Duration::from_secs(3),
@@ -45,54 +45,53 @@ async fn a_node_that_may_open_few_files_closes_idle_connections_and_works() {
             clients.push(client);
         }
     }
-    let mut answered = Vec::new();
+    let mut reads = Vec::new();
     for client in clients {
-        answered.push(tokio::spawn(async move {
-            // An idle connection may be closed at the moment in which it is used: then the client reads again.
-            let answer = client.get("key/030").await;
-            (client, answer.map(drop))
+        reads.push(tokio::spawn(async move {
+            // An idle connection may be evicted just as it is used, in which case the client retries the read.
+            let response = client.get("key/030").await;
+            (client, response.map(drop))
         }));
     }
     let mut open = Vec::new();
-    for answer in answered {
-        open.push(answer.await.unwrap());
+    for response in reads {
+        open.push(response.await.unwrap());
     }
-    let refused = open.iter().filter_map(|(_, answer)| answer.as_ref().err());
-    assert_eq!(
-        refused.map(ToString::to_string).collect::<Vec<_>>(),
-        [""; 0]
-    );
+    let errors = open
+        .iter()
+        .filter_map(|(_, response)| response.as_ref().err());
+    assert_eq!(errors.map(ToString::to_string).collect::<Vec<_>>(), [""; 0]);
     node.wait_for_log("too many connections; those that were idle for longest are closed");
     for number in 0..50 {
         client.put("after", format!("{number}")).await.unwrap();
     }
     drop(open);
-    // There is room again.
+    // Slots are available again.
     let later = connect(&node).await;
     assert_eq!(later.get("after").await.unwrap().unwrap().value, "49");
     assert!(node.terminate().success());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn with_too_little_memory_a_start_is_refused_and_no_acknowledged_write_is_lost() {
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
+async fn low_memory_limit_fails_startup_and_loses_no_acknowledged_write() {
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
     assert!(Node::start_with(&data, &FLAGS).terminate().success());
-    // With less than the first, not even the log's thread may start, and the error is plain text.
+    // Below the first limit even the logging thread may fail to start, and the error is plain text.
     for mebibytes in [300, 700, 1300] {
         let limit = format!("--as={}", mebibytes << 20);
-        let error = refused(&["prlimit", &limit], &data);
+        let error = startup_error(&["prlimit", &limit], &data);
         let only = format!("only {mebibytes} MiB of address space");
-        for words in [
+        for fragment in [
             &only,
             "needs 1344 MiB",
             "ulimit -v unlimited",
             "--memory-budget",
         ] {
-            assert!(error.contains(words), "no {words:?} in: {error}");
+            assert!(error.contains(fragment), "no {fragment:?} in: {error}");
         }
     }
-    // With a little more, the node runs. If it ends at the limit then, the log has what was acknowledged.
+    // With slightly more, the node runs. If it then dies at the limit, the log still has every acknowledged write.
     let mut acknowledged = Vec::new();
     for mebibytes in [1400, 1700] {
         let limit = format!("--as={}", mebibytes << 20);

@@ -1,9 +1,9 @@
-//! Disks that change, lose or refuse what a node wrote, and limits of its process: never a wrong answer, never an
-//! acknowledged write that is silently gone, and a message that says what to do.
+//! Disks that corrupt, lose or reject writes, and process resource limits. The node never returns wrong data, never
+//! silently loses an acknowledged write, and reports an actionable error.
 
+mod bit_flips;
 mod errors;
 mod files;
-mod flips;
 mod limits;
 mod scrub;
 mod template;

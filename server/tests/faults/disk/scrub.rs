@@ -1,4 +1,4 @@
-//! The scrub finds damage that no request meets.
+//! The scrub detects corruption in data that no request reads.
 
 use std::fs;
 use std::path::Path;
@@ -6,10 +6,10 @@ use std::path::Path;
 use holdfast_testkit::Node;
 use serde_json::Value;
 
-use crate::disk::template::{Outcome, Template, flip, name_of, named, outcome};
+use crate::disk::template::{Outcome, Template, file_name, files_matching, flip, outcome};
 
-/// Waits for the end of a node that must end by itself; gives the reason.
-fn stopped(node: Node) -> String {
+/// Waits for a node to stop on a fatal error, and returns the reason.
+fn stop_reason(node: Node) -> String {
     let (code, log) = node.wait();
     let text = log.join("\n");
     assert_eq!(code, Some(1), "{text}");
@@ -20,48 +20,48 @@ fn stopped(node: Node) -> String {
     stop["reason"].as_str().unwrap().to_owned()
 }
 
-fn contains(file: &Path, wanted: &[u8]) -> bool {
+fn contains(file: &Path, needle: &[u8]) -> bool {
     let bytes = fs::read(file).unwrap();
-    bytes.windows(wanted.len()).any(|found| found == wanted)
+    bytes.windows(needle.len()).any(|found| found == needle)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_scrub_finds_damage_that_no_other_read_touches() {
+async fn scrub_detects_corruption_in_unread_data() {
     let template = Template::new().await;
 
-    // Damage a table of the history, which no start reads. It is found by the name of its family, which is in the file.
+    // Corrupt a history table, which is not read at startup. The file is identified by the column family name in it.
     let copy = template.copy();
-    let tables = named(copy.path(), ".sst");
+    let tables = files_matching(copy.path(), ".sst");
     let table = tables.iter().find(|table| contains(table, b"namelog"));
     let table = table.expect("a table of the history");
     flip(table, 8 * 20);
     let flags = ["--memory-budget", "64MiB", "--scrub-rate", "1GiB"];
-    let reason = stopped(Node::launch(&[], copy.path(), &flags));
-    for words in [
+    let reason = stop_reason(Node::launch(&[], copy.path(), &flags));
+    for fragment in [
         "the scrub: ",
         "the state database is damaged",
-        &name_of(table),
+        &file_name(table),
         "restore from a snapshot",
     ] {
-        assert!(reason.contains(words), "no {words:?} in: {reason}");
+        assert!(reason.contains(fragment), "no {fragment:?} in: {reason}");
     }
     flip(table, 8 * 20);
     let healed = outcome(copy.path(), &template.expected).await;
     assert!(matches!(healed, Outcome::Harmless), "{healed:?}");
 
-    // Damage a closed segment. A start reads all of it, so this comes after the start, but before the scrub gets there.
+    // Corrupt a sealed segment. Startup reads all of it, so do this after startup but before the scrub reaches it.
     let copy = template.copy();
-    let segment = named(copy.path(), ".wal").remove(0);
+    let segment = files_matching(copy.path(), ".wal").remove(0);
     let flags = ["--memory-budget", "64MiB", "--scrub-rate", "1MiB"];
     let node = Node::start_under(&[], copy.path(), &flags);
     flip(&segment, 8 * 1000);
-    let reason = stopped(node);
-    for words in [
+    let reason = stop_reason(node);
+    for fragment in [
         "the scrub: ",
         &*segment.to_string_lossy(),
         "restore from a snapshot",
     ] {
-        assert!(reason.contains(words), "no {words:?} in: {reason}");
+        assert!(reason.contains(fragment), "no {fragment:?} in: {reason}");
     }
     flip(&segment, 8 * 1000);
     let healed = outcome(copy.path(), &template.expected).await;

@@ -1,4 +1,4 @@
-//! A data folder with some of everything, and what a node must find in it.
+//! A representative data directory, and the data that a node must find in it.
 
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -12,37 +12,37 @@ use holdfast_proto::etcd::mvccpb::event::EventType;
 use holdfast_testkit::Node;
 use serde_json::Value;
 
-use crate::damage::quiet;
+use crate::corruption::wait_for_sync_mark;
 
-/// The least memory, so that values are read from files, and no scrub in the background.
+/// The minimum memory budget, so that values are read from disk, and no background scrub.
 pub(crate) const FLAGS: [&str; 4] = ["--memory-budget", "64MiB", "--scrub-rate", "0"];
 
-/// All that a node can be asked for: what is there now, and every change since the first.
+/// Everything a node can return: the current keys and the complete history.
 #[derive(PartialEq, Eq)]
-pub(crate) struct Everything {
+pub(crate) struct Contents {
     now: Vec<holdfast_client::KeyValue>,
     changes: Vec<(bool, KeyValue)>,
 }
 
-impl Everything {
-    pub(crate) fn newest(&self) -> i64 {
+impl Contents {
+    pub(crate) fn latest(&self) -> i64 {
         self.changes.last().map_or(1, |(_, kv)| kv.mod_revision)
     }
 }
 
-/// Reads everything.
-pub(crate) async fn read_all(client: &Client) -> anyhow::Result<Everything> {
+/// Reads the current keys and the complete history.
+pub(crate) async fn read_all(client: &Client) -> anyhow::Result<Contents> {
     let list = client.list(Keys::all()).await?;
     let mut changes = Vec::new();
     let mut watch = client.stream(Keys::all(), 1).await?;
-    let newest = |changes: &[(bool, KeyValue)]| changes.last().map_or(1, |(_, kv)| kv.mod_revision);
-    while newest(&changes) < list.revision {
+    let latest = |changes: &[(bool, KeyValue)]| changes.last().map_or(1, |(_, kv)| kv.mod_revision);
+    while latest(&changes) < list.revision {
         let batch = tokio::time::timeout(Duration::from_secs(20), watch.next()).await;
-        for event in batch.expect("history arrives")?.events {
+        for event in batch.expect("the history should arrive")?.events {
             changes.push((event.r#type() == EventType::Put, event.kv.unwrap()));
         }
     }
-    Ok(Everything {
+    Ok(Contents {
         now: list.kvs,
         changes,
     })
@@ -53,18 +53,18 @@ pub(crate) fn connect(node: &Node) -> impl Future<Output = Client> + Send + use<
     async { connecting.await.unwrap() }
 }
 
-/// A folder that was made once and is copied for each case.
+/// A data directory that is built once and copied for each case.
 pub(crate) struct Template {
-    folder: tempfile::TempDir,
-    pub(crate) expected: Everything,
+    dir: tempfile::TempDir,
+    pub(crate) expected: Contents,
 }
 
 impl Template {
-    /// Two runs that flushed, so that each family has several tables, and a third that was killed: its writes are in
-    /// the log alone. The log has a closed segment.
+    /// Builds the template from three runs. The first two flush, so that each column family has several tables. The
+    /// third is killed, so that its writes are only in the log. The log has a sealed segment.
     pub(crate) async fn new() -> Template {
-        let folder = tempfile::tempdir().unwrap();
-        let data = folder.path().join("data");
+        let dir = tempfile::tempdir().unwrap();
+        let data = dir.path().join("data");
         let mut acknowledged = Vec::new();
         for run in 0..3 {
             let node = Node::start_with(&data, &FLAGS);
@@ -82,7 +82,7 @@ impl Template {
                 .revision;
             acknowledged.push((format!("key/{run:03}"), revision));
             if run == 0 {
-                // Fills the first segment, which is small.
+                // Fill the first segment, which is small.
                 for number in 0..5 {
                     let value = format!("{number}-").repeat(500_000);
                     let revision = client.put(format!("large/{number}"), value).await.unwrap();
@@ -90,7 +90,7 @@ impl Template {
                 }
             }
             if run == 1 {
-                // After this, the large values lie in blocks that only history needs.
+                // After this, the large values are in blocks that only historical reads need.
                 for number in 0..5 {
                     let key = format!("large/{number}");
                     let revision = client.delete(key.clone()).await.unwrap().revision;
@@ -100,36 +100,40 @@ impl Template {
             if run < 2 {
                 assert!(node.terminate().success());
             } else {
-                // The log marks its last batch as synced, so that a start can tell damage to it from a torn end.
-                quiet(&data).await;
+                // Wait until the log marks its last batch as synced, so that startup can distinguish corruption from a
+                // torn tail.
+                wait_for_sync_mark(&data).await;
                 node.kill();
             }
         }
-        let whole = Template {
-            folder,
-            expected: Everything {
+        let template = Template {
+            dir,
+            expected: Contents {
                 now: Vec::new(),
                 changes: Vec::new(),
             },
         };
-        let copy = whole.copy();
+        let copy = template.copy();
         let node = Node::start_with(copy.path(), &FLAGS);
         let expected = read_all(&connect(&node).await).await.unwrap();
         for (key, revision) in acknowledged {
-            let is_it = |kv: &KeyValue| kv.key == key && kv.mod_revision == revision;
-            assert!(expected.changes.iter().any(|(_, kv)| is_it(kv)), "{key}");
+            let is_match = |kv: &KeyValue| kv.key == key && kv.mod_revision == revision;
+            assert!(expected.changes.iter().any(|(_, kv)| is_match(kv)), "{key}");
         }
-        Template { expected, ..whole }
+        Template {
+            expected,
+            ..template
+        }
     }
 
     pub(crate) fn data(&self) -> PathBuf {
-        self.folder.path().join("data")
+        self.dir.path().join("data")
     }
 
-    /// Copies the folder. Segments are mostly zeros, which take no room in the copy.
+    /// Copies the data directory. Segments are mostly zeros, so the copy is sparse.
     pub(crate) fn copy(&self) -> Copy {
         let copy = Copy(tempfile::tempdir().unwrap());
-        copy_folder(&self.data(), copy.path());
+        copy_dir(&self.data(), copy.path());
         copy
     }
 }
@@ -142,8 +146,8 @@ impl Copy {
     }
 }
 
-/// Replaces `to` by a copy of `from`.
-pub(crate) fn copy_folder(from: &Path, to: &Path) {
+/// Replaces `to` with a copy of `from`.
+pub(crate) fn copy_dir(from: &Path, to: &Path) {
     let _ = fs::remove_dir_all(to);
     let copied = Command::new("cp")
         .args(["-a", "--sparse=always"])
@@ -152,11 +156,11 @@ pub(crate) fn copy_folder(from: &Path, to: &Path) {
     assert!(copied.unwrap().success());
 }
 
-/// All files of a data folder.
+/// Lists all files of a data directory.
 pub(crate) fn files(data: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
-    for folder in ["member", "member/wal", "member/db"] {
-        for entry in fs::read_dir(data.join(folder)).unwrap() {
+    for dir in ["member", "member/wal", "member/db"] {
+        for entry in fs::read_dir(data.join(dir)).unwrap() {
             let path = entry.unwrap().path();
             if path.is_file() {
                 files.push(path);
@@ -167,14 +171,14 @@ pub(crate) fn files(data: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// The files of a data folder with this in their names.
-pub(crate) fn named(data: &Path, part: &str) -> Vec<PathBuf> {
+/// Lists the files of a data directory whose name contains `part`.
+pub(crate) fn files_matching(data: &Path, part: &str) -> Vec<PathBuf> {
     let mut files = files(data);
-    files.retain(|file| name_of(file).contains(part));
+    files.retain(|file| file_name(file).contains(part));
     files
 }
 
-pub(crate) fn name_of(file: &Path) -> String {
+pub(crate) fn file_name(file: &Path) -> String {
     file.file_name().unwrap().to_string_lossy().into_owned()
 }
 
@@ -191,30 +195,30 @@ pub(crate) fn flip(file: &Path, bit: u64) {
     file.write_all_at(&byte, bit / 8).unwrap();
 }
 
-/// What damage has led to.
+/// The effect of a corruption.
 #[derive(Debug)]
 pub(crate) enum Outcome {
-    /// Everything is there and right.
+    /// All data is intact.
     Harmless,
-    /// The node did not start, and said this.
-    Refused(String),
-    /// The node stopped when it met the damage, and said this.
+    /// The node failed to start, with this message.
+    FailedToStart(String),
+    /// The node stopped when it detected the corruption, with this message.
     Stopped(String),
-    /// The node serves, and its answers are wrong.
-    Wrong,
+    /// The node serves wrong data.
+    WrongData,
 }
 
 impl Outcome {
-    /// What the node said, if it did not start or stopped.
+    /// Returns the node's error message, if it failed to start or stopped.
     pub(crate) fn message(&self) -> Option<&str> {
         match self {
-            Outcome::Refused(text) | Outcome::Stopped(text) => Some(text),
-            Outcome::Harmless | Outcome::Wrong => None,
+            Outcome::FailedToStart(text) | Outcome::Stopped(text) => Some(text),
+            Outcome::Harmless | Outcome::WrongData => None,
         }
     }
 }
 
-/// A helpful message contains one of these.
+/// An actionable error message contains one of these.
 pub(crate) const ADVICE: [&str; 7] = [
     "restore",
     "put the newer one back",
@@ -225,15 +229,15 @@ pub(crate) const ADVICE: [&str; 7] = [
     "look at the disk",
 ];
 
-/// Starts a node on the folder and asks it for everything.
-pub(crate) async fn outcome(data: &Path, expected: &Everything) -> Outcome {
+/// Starts a node on the data directory and compares all its data with `expected`.
+pub(crate) async fn outcome(data: &Path, expected: &Contents) -> Outcome {
     let mut node = Node::launch(&[], data, &FLAGS);
-    let serves = node.serves();
-    if serves {
+    let becomes_ready = node.becomes_ready();
+    if becomes_ready {
         let client = connect(&node).await;
         match read_all(&client).await {
             Ok(found) if found == *expected => return Outcome::Harmless,
-            Ok(_) => return Outcome::Wrong,
+            Ok(_) => return Outcome::WrongData,
             Err(_) => {}
         }
     }
@@ -242,21 +246,24 @@ pub(crate) async fn outcome(data: &Path, expected: &Everything) -> Outcome {
     assert_eq!(code, Some(1), "{text}");
     assert!(!text.contains("panicked"), "{text}");
     let is_fatal = |line: &&String| line.contains(r#""level":"fatal""#);
-    let fatal = log.iter().find(is_fatal).expect("a last line says why");
+    let fatal = log
+        .iter()
+        .find(is_fatal)
+        .expect("the node should log a fatal error");
     let fatal: Value = serde_json::from_str(fatal).unwrap();
-    let why = fatal["error"].as_str().or(fatal["reason"].as_str());
-    // Damage that is met after consensus has begun has a log line of its own, before the last one.
+    let error = fatal["error"].as_str().or(fatal["reason"].as_str());
+    // Corruption detected after Raft has started is logged on a separate line before the fatal one.
     let stop = log.iter().find(|line| line.contains("the node stops"));
-    let said = format!("{} {}", why.unwrap(), stop.map_or("", String::as_str));
+    let message = format!("{} {}", error.unwrap(), stop.map_or("", String::as_str));
     assert!(
         ADVICE
             .iter()
-            .any(|advice| said.to_lowercase().contains(advice)),
-        "no advice in: {said}"
+            .any(|advice| message.to_lowercase().contains(advice)),
+        "no advice in: {message}"
     );
-    if serves {
-        Outcome::Stopped(said)
+    if becomes_ready {
+        Outcome::Stopped(message)
     } else {
-        Outcome::Refused(said)
+        Outcome::FailedToStart(message)
     }
 }

@@ -19,7 +19,7 @@ import (
 	"k8s.io/client-go/util/workqueue"
 )
 
-// Makes a Pod for each ConfigMap, with the image that the ConfigMap names.
+// Creates a Pod for each ConfigMap, with the image that the ConfigMap specifies.
 type podController struct {
 	session *session
 	queue   workqueue.TypedRateLimitingInterface[string]
@@ -28,7 +28,7 @@ type podController struct {
 	events  events.EventRecorder
 }
 
-// A controller that is built like most: two informers, a queue of names, workers.
+// Tests a typical controller: two informers, a work queue and workers.
 func controller(session *session) error {
 	ctx := session.ctx
 	factory := clientinformers.NewSharedInformerFactoryWithOptions(session.client, 0, clientinformers.WithNamespace(session.namespace))
@@ -66,13 +66,13 @@ func controller(session *session) error {
 	for range 2 {
 		go controller.work(ctx)
 	}
-	return first(makeAndChange(session), reported(session), deleteAll(session))
+	return first(createAndUpdate(session), checkEvents(session), deleteAll(session))
 }
 
 func (controller *podController) work(ctx context.Context) {
 	for {
-		name, isOver := controller.queue.Get()
-		if isOver {
+		name, shutdown := controller.queue.Get()
+		if shutdown {
 			return
 		}
 		if err := controller.reconcile(ctx, name); err != nil {
@@ -87,7 +87,7 @@ func (controller *podController) work(ctx context.Context) {
 func (controller *podController) reconcile(ctx context.Context, name string) error {
 	source, err := controller.maps.Get(name)
 	if apierrors.IsNotFound(err) {
-		// The server deletes the Pod, as its owner is gone.
+		// The garbage collector deletes the Pod, since its owner is gone.
 		return nil
 	}
 	image := ""
@@ -102,9 +102,9 @@ func (controller *podController) reconcile(ctx context.Context, name string) err
 		pod = &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name,
 			OwnerReferences: []metav1.OwnerReference{*metav1.NewControllerRef(source, corev1.SchemeGroupVersion.WithKind("ConfigMap"))}},
 			Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "main", Image: image}}}}
-		made, err := pods.Create(ctx, pod, metav1.CreateOptions{})
+		created, err := pods.Create(ctx, pod, metav1.CreateOptions{})
 		if err == nil {
-			controller.events.Eventf(source, made, corev1.EventTypeNormal, "Created", "Create", "made pod %s", name)
+			controller.events.Eventf(source, created, corev1.EventTypeNormal, "Created", "Create", "made pod %s", name)
 		}
 		return err
 	}
@@ -119,8 +119,8 @@ func (controller *podController) reconcile(ctx context.Context, name string) err
 
 const sources = 5
 
-// Waits until all Pods are there and have this image.
-func allHave(session *session, image string) error {
+// Waits until all Pods exist and have this image.
+func waitForImage(session *session, image string) error {
 	return eventually("all pods have the image "+image, func() bool {
 		pods, err := session.client.CoreV1().Pods(session.namespace).List(session.ctx, metav1.ListOptions{})
 		if err != nil || len(pods.Items) != sources {
@@ -135,7 +135,7 @@ func allHave(session *session, image string) error {
 	})
 }
 
-func makeAndChange(session *session) error {
+func createAndUpdate(session *session) error {
 	ctx, maps := session.ctx, session.client.CoreV1().ConfigMaps(session.namespace)
 	for number := range sources {
 		source := configMap(fmt.Sprintf("source-%d", number), map[string]string{"app": "x"}, map[string]string{"image": "main:1"})
@@ -143,7 +143,7 @@ func makeAndChange(session *session) error {
 			return err
 		}
 	}
-	if err := allHave(session, "main:1"); err != nil {
+	if err := waitForImage(session, "main:1"); err != nil {
 		return err
 	}
 	for number := range sources {
@@ -153,10 +153,10 @@ func makeAndChange(session *session) error {
 			return err
 		}
 	}
-	if err := allHave(session, "main:2"); err != nil {
+	if err := waitForImage(session, "main:2"); err != nil {
 		return err
 	}
-	// The controller makes a deleted Pod again.
+	// The controller recreates a deleted Pod.
 	pods := session.client.CoreV1().Pods(session.namespace)
 	old, err := pods.Get(ctx, "source-0", metav1.GetOptions{})
 	if err != nil {
@@ -166,14 +166,14 @@ func makeAndChange(session *session) error {
 	if err := pods.Delete(ctx, "source-0", now); err != nil {
 		return err
 	}
-	return eventually("a deleted pod comes again", func() bool {
+	return eventually("a deleted pod is recreated", func() bool {
 		again, err := pods.Get(ctx, "source-0", metav1.GetOptions{})
 		return err == nil && again.UID != old.UID
 	})
 }
 
-// Checks the events of both recorders of the library, and a series of equal ones.
-func reported(session *session) error {
+// Checks the events of both of the library's recorders, and the aggregation of identical events.
+func checkEvents(session *session) error {
 	ctx, core := session.ctx, session.client.CoreV1()
 	if err := eventually("an event for each pod", func() bool {
 		events, err := session.client.EventsV1().Events(session.namespace).List(ctx, metav1.ListOptions{
@@ -193,7 +193,7 @@ func reported(session *session) error {
 	for range 3 {
 		recorder.Event(source, corev1.EventTypeWarning, "Again", "and again")
 	}
-	return eventually("three equal events are one, counted", func() bool {
+	return eventually("three identical events are aggregated", func() bool {
 		events, err := core.Events(session.namespace).List(ctx, metav1.ListOptions{
 			FieldSelector: "reason=Again,involvedObject.uid=" + string(source.UID)})
 		return err == nil && len(events.Items) == 1 && events.Items[0].Count == 3

@@ -11,7 +11,7 @@ import (
 	"k8s.io/client-go/restmapper"
 )
 
-// What the server offers, in the aggregated and in the plain form of discovery, and its schemas.
+// Tests aggregated and unaggregated discovery, and the OpenAPI documents.
 func discover(session *session) error {
 	aggregated, err := discovery.NewDiscoveryClientForConfig(session.config)
 	if err != nil {
@@ -30,7 +30,7 @@ func discover(session *session) error {
 	if err != nil {
 		return err
 	}
-	if err := equal("requests of the aggregated form", len(session.requests.with("GET /api")), 2); err != nil {
+	if err := expectEqual("requests of the aggregated form", len(session.requests.with("GET /api")), 2); err != nil {
 		return err
 	}
 	plainGroups, plainResources, err := plain.ServerGroupsAndResources()
@@ -38,10 +38,10 @@ func discover(session *session) error {
 		return err
 	}
 	if err := first(
-		equal("version", version.Major+"."+version.Minor, "1.37"),
-		equal("groups in both forms", groupNames(groups), groupNames(plainGroups)),
+		expectEqual("version", version.Major+"."+version.Minor, "1.37"),
+		expectEqual("groups in both forms", groupNames(groups), groupNames(plainGroups)),
 		sameResources(resources, plainResources),
-		mapped(aggregated),
+		checkRESTMapper(aggregated),
 	); err != nil {
 		return err
 	}
@@ -58,7 +58,7 @@ func discover(session *session) error {
 	if err != nil {
 		return fmt.Errorf("OpenAPI v3 of api/v1: %w", err)
 	}
-	return equal("OpenAPI v3 has a schema", len(document) > 100_000, true)
+	return expectEqual("OpenAPI v3 has a schema", len(document) > 100_000, true)
 }
 
 func groupNames(groups []*metav1.APIGroup) []string {
@@ -69,9 +69,9 @@ func groupNames(groups []*metav1.APIGroup) []string {
 	return sorted(names)
 }
 
-// Checks that both forms say the same about each resource.
+// Checks that both forms of discovery describe each resource identically.
 func sameResources(aggregated, plain []*metav1.APIResourceList) error {
-	said := func(lists []*metav1.APIResourceList) map[string]string {
+	summarize := func(lists []*metav1.APIResourceList) map[string]string {
 		all := map[string]string{}
 		for _, list := range lists {
 			for _, one := range list.APIResources {
@@ -86,16 +86,16 @@ func sameResources(aggregated, plain []*metav1.APIResourceList) error {
 		}
 		return all
 	}
-	first, second := said(aggregated), said(plain)
+	first, second := summarize(aggregated), summarize(plain)
 	for name := range second {
 		if first[name] != second[name] {
 			return fmt.Errorf("%s: aggregated %q, plain %q", name, first[name], second[name])
 		}
 	}
-	return equal("count of resources", len(first), len(second))
+	return expectEqual("count of resources", len(first), len(second))
 }
 
-func mapped(client discovery.DiscoveryInterface) error {
+func checkRESTMapper(client discovery.DiscoveryInterface) error {
 	mapper := restmapper.NewShortcutExpander(
 		restmapper.NewDeferredDiscoveryRESTMapper(memory.NewMemCacheClient(client)), client, nil)
 	for short, resource := range map[string]string{"cm": "configmaps", "deploy": "deployments", "netpol": "networkpolicies"} {
@@ -103,7 +103,7 @@ func mapped(client discovery.DiscoveryInterface) error {
 		if err != nil {
 			return fmt.Errorf("resource for %q: %w", short, err)
 		}
-		if err := equal("resource for "+short, found.Resource, resource); err != nil {
+		if err := expectEqual("resource for "+short, found.Resource, resource); err != nil {
 			return err
 		}
 	}
@@ -111,6 +111,6 @@ func mapped(client discovery.DiscoveryInterface) error {
 	if err != nil {
 		return err
 	}
-	return equal("resource of StatefulSet", mapping.Resource,
+	return expectEqual("resource of StatefulSet", mapping.Resource,
 		schema.GroupVersionResource{Group: "apps", Version: "v1", Resource: "statefulsets"})
 }

@@ -10,30 +10,30 @@ import (
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
 )
 
-// The library counts in whole seconds, also to see whether a leader has renewed: a shorter time does not work.
+// The library compares renewal times in whole seconds, so a shorter duration does not work.
 const leaseDuration = 3 * time.Second
 
-// Candidates for a Lease: the second leads when the first gives it up, and the third when the second just stops.
+// Tests leader election: the second candidate leads when the first releases the Lease, and the third when it expires.
 func election(session *session) error {
 	started := make(chan string, 10)
-	firstEnds, err := candidate(session, "first", true, started)
+	stopFirst, err := candidate(session, "first", true, started)
 	if err != nil {
 		return err
 	}
-	if err := leads(started, "first"); err != nil {
+	if err := expectLeader(started, "first"); err != nil {
 		return err
 	}
-	secondEnds, err := candidate(session, "second", false, started)
+	stopSecond, err := candidate(session, "second", false, started)
 	if err != nil {
 		return err
 	}
 	select {
-	case who := <-started:
-		return fmt.Errorf("%s leads beside the first", who)
+	case leader := <-started:
+		return fmt.Errorf("%s leads concurrently with the first", leader)
 	case <-time.After(leaseDuration + time.Second):
 	}
-	firstEnds()
-	if err := leads(started, "second"); err != nil {
+	stopFirst()
+	if err := expectLeader(started, "second"); err != nil {
 		return err
 	}
 	leases := session.client.CoordinationV1().Leases(session.namespace)
@@ -42,29 +42,29 @@ func election(session *session) error {
 		return err
 	}
 	if err := first(
-		equal("holder", *lease.Spec.HolderIdentity, "second"),
-		equal("transitions", *lease.Spec.LeaseTransitions >= 1, true),
-		equal("times have microseconds", lease.Spec.RenewTime.Nanosecond()%1000, 0),
+		expectEqual("holder", *lease.Spec.HolderIdentity, "second"),
+		expectEqual("transitions", *lease.Spec.LeaseTransitions >= 1, true),
+		expectEqual("times have microseconds", lease.Spec.RenewTime.Nanosecond()%1000, 0),
 	); err != nil {
 		return err
 	}
 	if _, err := candidate(session, "third", true, started); err != nil {
 		return err
 	}
-	secondEnds()
-	return leads(started, "third")
+	stopSecond()
+	return expectLeader(started, "third")
 }
 
-func leads(started <-chan string, expected string) error {
+func expectLeader(started <-chan string, expected string) error {
 	select {
-	case who := <-started:
-		return equal("who leads", who, expected)
-	case <-time.After(patience):
-		return fmt.Errorf("nobody leads, should be %s", expected)
+	case leader := <-started:
+		return expectEqual("leader", leader, expected)
+	case <-time.After(waitTimeout):
+		return fmt.Errorf("no leader, expected %s", expected)
 	}
 }
 
-func candidate(session *session, identity string, givesUp bool, started chan<- string) (context.CancelFunc, error) {
+func candidate(session *session, identity string, releaseOnCancel bool, started chan<- string) (context.CancelFunc, error) {
 	lock, err := resourcelock.New(resourcelock.LeasesResourceLock, session.namespace, "elected",
 		session.client.CoreV1(), session.client.CoordinationV1(), resourcelock.ResourceLockConfig{Identity: identity})
 	if err != nil {
@@ -72,7 +72,7 @@ func candidate(session *session, identity string, givesUp bool, started chan<- s
 	}
 	elector, err := leaderelection.NewLeaderElector(leaderelection.LeaderElectionConfig{
 		Lock: lock, LeaseDuration: leaseDuration, RenewDeadline: 2 * time.Second, RetryPeriod: 200 * time.Millisecond,
-		ReleaseOnCancel: givesUp, Name: "elected",
+		ReleaseOnCancel: releaseOnCancel, Name: "elected",
 		Callbacks: leaderelection.LeaderCallbacks{
 			OnStartedLeading: func(context.Context) { started <- identity },
 			OnStoppedLeading: func() {},

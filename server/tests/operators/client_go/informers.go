@@ -17,39 +17,39 @@ import (
 	"k8s.io/client-go/tools/cache"
 )
 
-// What the handlers were called with, as "verb name".
-type told struct {
+// A log of handler calls, as "verb name".
+type eventLog struct {
 	mutex sync.Mutex
 	lines []string
 }
 
-func (told *told) add(verb string, object any) {
-	if tombstone, isLast := object.(cache.DeletedFinalStateUnknown); isLast {
+func (eventLog *eventLog) add(verb string, object any) {
+	if tombstone, isTombstone := object.(cache.DeletedFinalStateUnknown); isTombstone {
 		object = tombstone.Obj
 	}
 	line := verb + " nothing"
 	if accessor, err := meta.Accessor(object); err == nil {
 		line = verb + " " + accessor.GetName()
 	}
-	told.mutex.Lock()
-	defer told.mutex.Unlock()
-	told.lines = append(told.lines, line)
+	eventLog.mutex.Lock()
+	defer eventLog.mutex.Unlock()
+	eventLog.lines = append(eventLog.lines, line)
 }
 
-func (told *told) is(lines ...string) bool {
-	told.mutex.Lock()
-	defer told.mutex.Unlock()
-	return slices.Equal(told.lines, lines)
+func (eventLog *eventLog) is(lines ...string) bool {
+	eventLog.mutex.Lock()
+	defer eventLog.mutex.Unlock()
+	return slices.Equal(eventLog.lines, lines)
 }
 
-func (told *told) String() string {
-	told.mutex.Lock()
-	defer told.mutex.Unlock()
-	return fmt.Sprint(told.lines)
+func (eventLog *eventLog) String() string {
+	eventLog.mutex.Lock()
+	defer eventLog.mutex.Unlock()
+	return fmt.Sprint(eventLog.lines)
 }
 
-// Shared informers of the typed, the metadata and the dynamic client. Each begins with a watch that first sends the
-// current state. If that failed, it would fall back to a list.
+// Tests shared informers of the typed, metadata and dynamic clients. Each starts with a watch that sends initial
+// events, and would fall back to a list if that failed.
 func informers(session *session) error {
 	maps := session.client.CoreV1().ConfigMaps(session.namespace)
 	labels := map[string]string{"app": "x"}
@@ -62,9 +62,9 @@ func informers(session *session) error {
 	if err != nil {
 		return err
 	}
-	seen := map[string]*told{}
+	seen := map[string]*eventLog{}
 	for kind, informer := range informers {
-		lines := &told{}
+		lines := &eventLog{}
 		seen[kind] = lines
 		if _, err := informer.AddEventHandler(cache.ResourceEventHandlerFuncs{
 			AddFunc:    func(object any) { lines.add("add", object) },
@@ -79,28 +79,28 @@ func informers(session *session) error {
 		if err := eventually(kind+": it has the current state", func() bool {
 			return informer.HasSynced() && (seen[kind].is("add a", "add b") || seen[kind].is("add b", "add a"))
 		}); err != nil {
-			return fmt.Errorf("%w; told were %v", err, seen[kind])
+			return fmt.Errorf("%w; received %v", err, seen[kind])
 		}
-		// From here on, the order of the lines counts.
+		// From here on, the order of the lines matters.
 		seen[kind].mutex.Lock()
 		seen[kind].lines = nil
 		seen[kind].mutex.Unlock()
 	}
 	// Creates have no query, so they are not counted here.
 	if err := first(
-		equal("watches that begin with the state", len(session.requests.with("sendInitialEvents=true")), len(informers)),
-		equal("reads of any kind", len(session.requests.with("/configmaps?")), len(informers)),
+		expectEqual("watches that begin with the state", len(session.requests.with("sendInitialEvents=true")), len(informers)),
+		expectEqual("reads of any kind", len(session.requests.with("/configmaps?")), len(informers)),
 		changeMaps(session),
 	); err != nil {
 		return err
 	}
 	expected := []string{"update a", "add c", "delete b", "delete a", "add a"}
 	for kind := range informers {
-		if err := eventually(kind+": all changes come", func() bool { return seen[kind].is(expected...) }); err != nil {
-			return fmt.Errorf("%w; told were %v, expected %v", err, seen[kind], expected)
+		if err := eventually(kind+": all changes are delivered", func() bool { return seen[kind].is(expected...) }); err != nil {
+			return fmt.Errorf("%w; received %v, expected %v", err, seen[kind], expected)
 		}
 		names := sorted(informers[kind].GetStore().ListKeys())
-		if err := equal(kind+": keys", names, []string{session.namespace + "/a", session.namespace + "/c"}); err != nil {
+		if err := expectEqual(kind+": keys", names, []string{session.namespace + "/a", session.namespace + "/c"}); err != nil {
 			return err
 		}
 	}
@@ -122,7 +122,7 @@ func changeMaps(session *session) error {
 	}
 	return first(
 		maps.Delete(ctx, "b", metav1.DeleteOptions{}),
-		// The object leaves the selector, and enters it again.
+		// The object stops matching the selector, and then matches again.
 		patch("a", `{"metadata":{"labels":{"app":"y"}}}`),
 		patch("a", `{"metadata":{"labels":{"app":"x"}}}`),
 	)

@@ -18,18 +18,18 @@ import (
 	"k8s.io/utils/ptr"
 )
 
-// Pages on one revision, a watch that continues from there over several connections, and waiting as kubectl does.
+// Tests pagination at one revision, a watch that resumes across connections, and waiting as kubectl does.
 func lists(session *session) error {
-	if err := inPages(session); err != nil {
+	if err := checkPagination(session); err != nil {
 		return err
 	}
-	if err := watchedAgain(session); err != nil {
+	if err := checkRetryWatcher(session); err != nil {
 		return err
 	}
-	return waitedFor(session)
+	return checkUntilWithSync(session)
 }
 
-func inPages(session *session) error {
+func checkPagination(session *session) error {
 	const count = 25
 	ctx, maps := session.ctx, session.client.CoreV1().ConfigMaps(session.namespace)
 	for number := range count {
@@ -54,22 +54,22 @@ func inPages(session *session) error {
 	if err != nil {
 		return err
 	}
-	// Without MaxRetries(0), the library would wait and ask again, ten times.
+	// Without MaxRetries(0), the library would back off and retry ten times.
 	futureError := session.client.CoreV1().RESTClient().Get().MaxRetries(0).Namespace(session.namespace).
 		Resource("configmaps").Param("resourceVersion", "1000000000").Do(ctx).Error()
 	_, fieldError := maps.List(ctx, metav1.ListOptions{FieldSelector: "data.a=1"})
 	return first(
-		equal("names in pages", len(names), count),
-		equal("pages", len(session.requests.with("limit=10")), 3),
-		equal("names at once", len(whole.Items), count),
-		refused("a revision that is to come", futureError, apierrors.IsTimeout),
-		equal("its cause", apierrors.HasStatusCause(futureError, metav1.CauseTypeResourceVersionTooLarge), true),
-		refused("a field that cannot be selected by", fieldError, apierrors.IsBadRequest),
+		expectEqual("names in pages", len(names), count),
+		expectEqual("pages", len(session.requests.with("limit=10")), 3),
+		expectEqual("names in an unpaginated list", len(whole.Items), count),
+		expectRejected("a future revision", futureError, apierrors.IsTimeout),
+		expectEqual("its cause", apierrors.HasStatusCause(futureError, metav1.CauseTypeResourceVersionTooLarge), true),
+		expectRejected("an unsupported field selector", fieldError, apierrors.IsBadRequest),
 	)
 }
 
-// The library's watcher starts again by itself where it was; it asks for bookmarks.
-func watchedAgain(session *session) error {
+// The library's RetryWatcher resumes where it left off, and requests bookmarks.
+func checkRetryWatcher(session *session) error {
 	ctx, maps := session.ctx, session.client.CoreV1().ConfigMaps(session.namespace)
 	listed, err := maps.List(ctx, metav1.ListOptions{})
 	if err != nil {
@@ -94,16 +94,16 @@ func watchedAgain(session *session) error {
 		if !isMap || event.Type != watch.Modified || changed.Data["n"] != strconv.Itoa(number) {
 			return fmt.Errorf("event %d of a watch: %v %#v", number, event.Type, event.Object)
 		}
-		// The five changes take longer than one watch lasts.
+		// The five changes outlast a single watch.
 		time.Sleep(400 * time.Millisecond)
 	}
 	if watches := len(session.requests.with("watch=true")); watches < 2 {
-		return fmt.Errorf("only %d watches: none was begun again", watches)
+		return fmt.Errorf("only %d watches: the watch was never restarted", watches)
 	}
 	return nil
 }
 
-func waitedFor(session *session) error {
+func checkUntilWithSync(session *session) error {
 	ctx, core := session.ctx, session.client.CoreV1()
 	go func() {
 		time.Sleep(100 * time.Millisecond)
@@ -117,5 +117,5 @@ func waitedFor(session *session) error {
 	if err != nil {
 		return fmt.Errorf("wait for a deletion: %w", err)
 	}
-	return equal("name of what was deleted", last.Object.(*corev1.ConfigMap).Name, "m04")
+	return expectEqual("name of the deleted object", last.Object.(*corev1.ConfigMap).Name, "m04")
 }

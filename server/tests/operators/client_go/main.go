@@ -1,7 +1,7 @@
-// A program on client-go and controller-runtime that does the work of controllers: client-go-check WORK
+// Exercises the server as a controller would, with client-go and controller-runtime: client-go-check TASK
 //
-// KUBECONFIG, in the environment, is a path. WORK is one of the works below.
-// Exits with 0, or explains what was not as expected.
+// KUBECONFIG must be set to a path. TASK is one of the tasks below.
+// Exits with 0, or describes the failure.
 package main
 
 import (
@@ -24,10 +24,10 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// How long a program waits for something that must happen.
-const patience = 20 * time.Second
+// How long to wait for an expected condition.
+const waitTimeout = 20 * time.Second
 
-var works = map[string]func(*session) error{
+var tasks = map[string]func(*session) error{
 	"objects":    objects,
 	"patches":    patches,
 	"conflicts":  conflicts,
@@ -39,7 +39,7 @@ var works = map[string]func(*session) error{
 	"operator":   operator,
 }
 
-// What each work gets: a client, and a namespace of its own.
+// Per-task state: a client and a dedicated namespace.
 type session struct {
 	ctx       context.Context
 	config    *rest.Config
@@ -54,7 +54,7 @@ type requests struct {
 	sent  []string
 }
 
-// The sent requests that contain a text.
+// Returns the sent requests that contain text.
 func (requests *requests) with(text string) []string {
 	requests.mutex.Lock()
 	defer requests.mutex.Unlock()
@@ -80,11 +80,11 @@ func (recorder recorder) RoundTrip(request *http.Request) (*http.Response, error
 }
 
 func main() {
-	if len(os.Args) != 2 || works[os.Args[1]] == nil {
-		fmt.Fprintf(os.Stderr, "usage: KUBECONFIG=.. %s WORK\n", os.Args[0])
+	if len(os.Args) != 2 || tasks[os.Args[1]] == nil {
+		fmt.Fprintf(os.Stderr, "usage: KUBECONFIG=.. %s TASK\n", os.Args[0])
 		os.Exit(2)
 	}
-	// The library's complaints only matter if a work fails: then they explain why.
+	// The library's log is only shown if a task fails.
 	klog.InitFlags(nil)
 	_ = flag.Set("logtostderr", "true")
 	if err := run(os.Args[1]); err != nil {
@@ -93,14 +93,14 @@ func main() {
 	}
 }
 
-func run(work string) error {
+func run(task string) error {
 	config, err := clientcmd.BuildConfigFromFlags("", os.Getenv("KUBECONFIG"))
 	if err != nil {
 		return err
 	}
 	requests := &requests{}
 	config.Wrap(func(inner http.RoundTripper) http.RoundTripper { return recorder{requests, inner} })
-	// As controllers do: typed clients would use protobuf by default, too, but with a lower limit of requests.
+	// Configure the client like a controller. Typed clients default to protobuf too, but with a lower rate limit.
 	config.ContentType = "application/vnd.kubernetes.protobuf"
 	config.AcceptContentTypes = "application/vnd.kubernetes.protobuf,application/json"
 	config.QPS, config.Burst = 1000, 1000
@@ -108,53 +108,53 @@ func run(work string) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 2*patience)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*waitTimeout)
 	defer cancel()
-	space := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "go-" + work + "-"}}
+	space := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "go-" + task + "-"}}
 	space, err = client.CoreV1().Namespaces().Create(ctx, space, metav1.CreateOptions{})
 	if err != nil {
 		return err
 	}
-	return works[work](&session{ctx, config, client, space.Name, requests})
+	return tasks[task](&session{ctx, config, client, space.Name, requests})
 }
 
-// Complains if something is not as expected.
-func equal(what string, found, expected any) error {
+// Returns an error unless found equals expected.
+func expectEqual(description string, found, expected any) error {
 	if reflect.DeepEqual(found, expected) {
 		return nil
 	}
-	return fmt.Errorf("%s: %#v, should be %#v", what, found, expected)
+	return fmt.Errorf("%s: %#v, should be %#v", description, found, expected)
 }
 
-// Complains unless the call failed with an error that `is` accepts.
-func refused(what string, err error, is func(error) bool) error {
+// Returns an error unless the call failed with an error that `is` accepts.
+func expectRejected(description string, err error, is func(error) bool) error {
 	if err == nil {
-		return fmt.Errorf("%s: was done, should be refused", what)
+		return fmt.Errorf("%s: succeeded, expected an error", description)
 	}
 	if !is(err) {
-		return fmt.Errorf("%s: refused for another reason: %w", what, err)
+		return fmt.Errorf("%s: failed with an unexpected error: %w", description, err)
 	}
 	return nil
 }
 
-// The first complaint.
-func first(complaints ...error) error {
-	for _, complaint := range complaints {
-		if complaint != nil {
-			return complaint
+// Returns the first non-nil error.
+func first(errs ...error) error {
+	for _, failure := range errs {
+		if failure != nil {
+			return failure
 		}
 	}
 	return nil
 }
 
-// Waits until a statement is true.
-func eventually(what string, statement func() bool) error {
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
-		if statement() {
+// Waits until a condition is true.
+func eventually(description string, condition func() bool) error {
+	for deadline := time.Now().Add(waitTimeout); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
+		if condition() {
 			return nil
 		}
 	}
-	return fmt.Errorf("did not come true in %v: %s", patience, what)
+	return fmt.Errorf("timed out after %v: %s", waitTimeout, description)
 }
 
 func configMap(name string, labels map[string]string, data map[string]string) *corev1.ConfigMap {

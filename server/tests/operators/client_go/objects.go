@@ -21,7 +21,7 @@ import (
 	"k8s.io/utils/ptr"
 )
 
-// Kinds of several groups, sent as protobuf.
+// Tests resources of several groups, sent as protobuf.
 func objects(session *session) error {
 	core, ctx := session.client.CoreV1(), session.ctx
 	secrets := core.Secrets(session.namespace)
@@ -31,7 +31,7 @@ func objects(session *session) error {
 		StringData: map[string]string{"text": "äöü"},
 		Immutable:  ptr.To(true),
 	}
-	made, err := secrets.Create(ctx, secret, metav1.CreateOptions{})
+	created, err := secrets.Create(ctx, secret, metav1.CreateOptions{})
 	if err != nil {
 		return err
 	}
@@ -46,16 +46,16 @@ func objects(session *session) error {
 	wrongUID := metav1.DeleteOptions{Preconditions: &metav1.Preconditions{UID: ptr.To(types.UID("other"))}}
 	wrongVersion := metav1.DeleteOptions{Preconditions: &metav1.Preconditions{ResourceVersion: ptr.To("1")}}
 	if err := first(
-		equal("as read", read, made),
-		equal("data", made.Data, map[string][]byte{"bytes": {0, 1, 254, 255}, "empty": {}, "text": []byte("äöü")}),
-		equal("type", made.Type, corev1.SecretTypeOpaque),
-		equal("annotations", made.Annotations, secret.Annotations),
-		refused("change what is immutable", changeError, apierrors.IsInvalid),
-		refused("make it again", againError, apierrors.IsAlreadyExists),
-		refused("delete another uid", secrets.Delete(ctx, "one", wrongUID), apierrors.IsConflict),
-		refused("delete another version", secrets.Delete(ctx, "one", wrongVersion), apierrors.IsConflict),
-		secrets.Delete(ctx, "one", metav1.DeleteOptions{Preconditions: &metav1.Preconditions{UID: &made.UID}}),
-		refused("delete it again", secrets.Delete(ctx, "one", metav1.DeleteOptions{}), apierrors.IsNotFound),
+		expectEqual("as read", read, created),
+		expectEqual("data", created.Data, map[string][]byte{"bytes": {0, 1, 254, 255}, "empty": {}, "text": []byte("äöü")}),
+		expectEqual("type", created.Type, corev1.SecretTypeOpaque),
+		expectEqual("annotations", created.Annotations, secret.Annotations),
+		expectRejected("change what is immutable", changeError, apierrors.IsInvalid),
+		expectRejected("create it again", againError, apierrors.IsAlreadyExists),
+		expectRejected("delete another uid", secrets.Delete(ctx, "one", wrongUID), apierrors.IsConflict),
+		expectRejected("delete another version", secrets.Delete(ctx, "one", wrongVersion), apierrors.IsConflict),
+		secrets.Delete(ctx, "one", metav1.DeleteOptions{Preconditions: &metav1.Preconditions{UID: &created.UID}}),
+		expectRejected("delete it again", secrets.Delete(ctx, "one", metav1.DeleteOptions{}), apierrors.IsNotFound),
 	); err != nil {
 		return err
 	}
@@ -67,17 +67,17 @@ func objects(session *session) error {
 	}
 	container := pod.Spec.Containers[0]
 	if err := first(
-		equal("phase", pod.Status.Phase, corev1.PodPending),
-		equal("policy", container.ImagePullPolicy, corev1.PullIfNotPresent),
-		equal("requests", container.Resources.Requests.Cpu().MilliValue(), int64(1500)),
-		equal("probe", container.LivenessProbe.HTTPGet.Port, intstr.FromString("web")),
-		equal("period", container.LivenessProbe.PeriodSeconds, int32(10)),
-		equal("quality", pod.Status.QOSClass, corev1.PodQOSBurstable),
-		equal("grace", *pod.Spec.TerminationGracePeriodSeconds, int64(30)),
+		expectEqual("phase", pod.Status.Phase, corev1.PodPending),
+		expectEqual("policy", container.ImagePullPolicy, corev1.PullIfNotPresent),
+		expectEqual("requests", container.Resources.Requests.Cpu().MilliValue(), int64(1500)),
+		expectEqual("probe", container.LivenessProbe.HTTPGet.Port, intstr.FromString("web")),
+		expectEqual("period", container.LivenessProbe.PeriodSeconds, int32(10)),
+		expectEqual("quality", pod.Status.QOSClass, corev1.PodQOSBurstable),
+		expectEqual("grace", *pod.Spec.TerminationGracePeriodSeconds, int64(30)),
 	); err != nil {
 		return err
 	}
-	return others(session)
+	return checkOtherGroups(session)
 }
 
 func podSpec() corev1.PodSpec {
@@ -94,7 +94,7 @@ func podSpec() corev1.PodSpec {
 	}}}
 }
 
-func others(session *session) error {
+func checkOtherGroups(session *session) error {
 	ctx, space, options := session.ctx, session.namespace, metav1.CreateOptions{}
 	meta := metav1.ObjectMeta{Name: "one", Labels: map[string]string{"app": "one"}}
 	template := corev1.PodTemplateSpec{ObjectMeta: meta, Spec: podSpec()}
@@ -147,25 +147,25 @@ func others(session *session) error {
 	scaled.Status.Conditions = []appsv1.DeploymentCondition{{Type: appsv1.DeploymentAvailable,
 		Status: corev1.ConditionTrue, LastUpdateTime: metav1.Now(), LastTransitionTime: metav1.Now(), Reason: "Test"}}
 	scaled.Spec.Replicas = ptr.To(int32(9))
-	stated, err := deployments.UpdateStatus(ctx, scaled, metav1.UpdateOptions{})
+	withStatus, err := deployments.UpdateStatus(ctx, scaled, metav1.UpdateOptions{})
 	if err != nil {
 		return err
 	}
 	return first(
-		equal("replicas", *deployment.Spec.Replicas, int32(1)),
-		equal("surge", deployment.Spec.Strategy.RollingUpdate.MaxSurge.IntValue(), 2),
-		equal("unavailable", deployment.Spec.Strategy.RollingUpdate.MaxUnavailable.String(), "25%"),
-		equal("completions", *job.Spec.Completions, int32(1)),
-		equal("selector of a job has its uid", job.Spec.Selector.MatchLabels[batchv1.ControllerUidLabel], string(job.UID)),
-		equal("node port", service.Spec.Ports[0].NodePort >= 30000, true),
-		equal("backend", ingress.Spec.DefaultBackend.Service.Port.Number, int32(80)),
-		equal("verbs", role.Rules[0].Verbs, []string{"get", "list"}),
-		equal("replicas after update of the status", *stated.Spec.Replicas, int32(4)),
-		equal("conditions", stated.Status.Conditions[0].Reason, "Test"),
+		expectEqual("replicas", *deployment.Spec.Replicas, int32(1)),
+		expectEqual("surge", deployment.Spec.Strategy.RollingUpdate.MaxSurge.IntValue(), 2),
+		expectEqual("unavailable", deployment.Spec.Strategy.RollingUpdate.MaxUnavailable.String(), "25%"),
+		expectEqual("completions", *job.Spec.Completions, int32(1)),
+		expectEqual("selector of a job has its uid", job.Spec.Selector.MatchLabels[batchv1.ControllerUidLabel], string(job.UID)),
+		expectEqual("node port", service.Spec.Ports[0].NodePort >= 30000, true),
+		expectEqual("backend", ingress.Spec.DefaultBackend.Service.Port.Number, int32(80)),
+		expectEqual("verbs", role.Rules[0].Verbs, []string{"get", "list"}),
+		expectEqual("replicas after update of the status", *withStatus.Spec.Replicas, int32(4)),
+		expectEqual("conditions", withStatus.Status.Conditions[0].Reason, "Test"),
 	)
 }
 
-// The three types of patch.
+// Tests the three patch types.
 func patches(session *session) error {
 	ctx, pods := session.ctx, session.client.CoreV1().Pods(session.namespace)
 	spec := podSpec()
@@ -204,19 +204,19 @@ func patches(session *session) error {
 	}
 	_, specError := pods.Patch(ctx, "one", types.MergePatchType, []byte(`{"spec":{"nodeName":"other"}}`), metav1.PatchOptions{})
 	return first(
-		equal("images", []string{patched.Spec.Containers[0].Image, patched.Spec.Containers[1].Image}, []string{"main:1", "second:2"}),
-		equal("labels", stepped.Labels, map[string]string{"a": "2"}),
-		equal("image", stepped.Spec.Containers[0].Image, "main:2"),
-		refused("a test that fails", testError, apierrors.IsInvalid),
-		equal("labels after a merge patch", len(merged.Labels), 0),
-		equal("phase after a patch of the object", merged.Status.Phase, corev1.PodPending),
-		equal("phase after a patch of the status", running.Status.Phase, corev1.PodRunning),
-		equal("condition", running.Status.Conditions[len(running.Status.Conditions)-1].Type, corev1.PodReady),
-		refused("change a field that stays", specError, apierrors.IsInvalid),
+		expectEqual("images", []string{patched.Spec.Containers[0].Image, patched.Spec.Containers[1].Image}, []string{"main:1", "second:2"}),
+		expectEqual("labels", stepped.Labels, map[string]string{"a": "2"}),
+		expectEqual("image", stepped.Spec.Containers[0].Image, "main:2"),
+		expectRejected("a test that fails", testError, apierrors.IsInvalid),
+		expectEqual("labels after a merge patch", len(merged.Labels), 0),
+		expectEqual("phase after a patch of the object", merged.Status.Phase, corev1.PodPending),
+		expectEqual("phase after a patch of the status", running.Status.Phase, corev1.PodRunning),
+		expectEqual("condition", running.Status.Conditions[len(running.Status.Conditions)-1].Type, corev1.PodReady),
+		expectRejected("change an immutable field", specError, apierrors.IsInvalid),
 	)
 }
 
-// Many writers of one object: each reads, adds one, writes, and tries again after a conflict.
+// Tests concurrent writers that each read, increment and write, retrying on conflict.
 func conflicts(session *session) error {
 	const writers, rounds = 8, 10
 	ctx, maps := session.ctx, session.client.CoreV1().ConfigMaps(session.namespace)
@@ -238,22 +238,22 @@ func conflicts(session *session) error {
 		_, err = maps.Update(ctx, sum, metav1.UpdateOptions{})
 		return err
 	}
-	complaints := make(chan error, writers)
+	errs := make(chan error, writers)
 	var group sync.WaitGroup
 	for range writers {
 		group.Go(func() {
 			for range rounds {
 				if err := retry.RetryOnConflict(backoff, add); err != nil {
-					complaints <- err
+					errs <- err
 					return
 				}
 			}
 		})
 	}
 	group.Wait()
-	close(complaints)
-	for complaint := range complaints {
-		return fmt.Errorf("a writer: %w", complaint)
+	close(errs)
+	for failure := range errs {
+		return fmt.Errorf("a writer: %w", failure)
 	}
 	sum, err := maps.Get(ctx, "sum", metav1.GetOptions{})
 	if err != nil {
@@ -265,8 +265,8 @@ func conflicts(session *session) error {
 	var status apierrors.APIStatus
 	errors.As(staleError, &status)
 	return first(
-		equal("sum", sum.Data["sum"], strconv.Itoa(writers*rounds)),
-		refused("write what is stale", staleError, apierrors.IsConflict),
-		equal("details", *status.Status().Details, metav1.StatusDetails{Name: "sum", Kind: "configmaps"}),
+		expectEqual("sum", sum.Data["sum"], strconv.Itoa(writers*rounds)),
+		expectRejected("write a stale object", staleError, apierrors.IsConflict),
+		expectEqual("details", *status.Status().Details, metav1.StatusDetails{Name: "sum", Kind: "configmaps"}),
 	)
 }

@@ -32,20 +32,20 @@ import (
 //go:embed config/crd/web.example.com_sites.yaml
 var siteDefinition []byte
 
-// What the checks of the operator need.
+// State shared by the operator's checks.
 type sites struct {
 	client.Client
 	session *session
 }
 
-// An operator on controller-runtime, as kubebuilder makes it, with a kind of its own.
+// Tests a kubebuilder-style operator on controller-runtime, with its own CRD.
 func operator(session *session) error {
 	ctrl.SetLogger(klog.Background())
 	known := runtime.NewScheme()
 	if err := errors.Join(scheme.AddToScheme(known), extensionsv1.AddToScheme(known), webv1.AddToScheme(known)); err != nil {
 		return err
 	}
-	// The library chooses protobuf or JSON for each kind.
+	// Let the library choose protobuf or JSON for each resource.
 	settings := rest.CopyConfig(session.config)
 	settings.ContentType, settings.AcceptContentTypes = "", ""
 	direct, err := client.New(settings, client.Options{Scheme: known})
@@ -53,24 +53,24 @@ func operator(session *session) error {
 		return err
 	}
 	sites := sites{direct, session}
-	if err := sites.define(); err != nil {
+	if err := sites.createCRD(); err != nil {
 		return err
 	}
-	firstEnds, err := sites.manage(settings)
+	stopFirst, err := sites.startManager(settings)
 	if err != nil {
 		return err
 	}
-	if err := inOrder(sites.made, sites.checked, sites.styled, sites.scaled, sites.quiet); err != nil {
+	if err := inOrder(sites.checkCreation, sites.checkValidation, sites.checkStyleWatch, sites.checkScaling, sites.checkSteadyState); err != nil {
 		return err
 	}
-	if _, err := sites.manage(settings); err != nil {
+	if _, err := sites.startManager(settings); err != nil {
 		return err
 	}
-	firstEnds()
-	return inOrder(sites.handedOver, sites.deleted, sites.undefined)
+	stopFirst()
+	return inOrder(sites.checkFailover, sites.checkDeletion, sites.checkCRDDeletion)
 }
 
-// Does one step after the other, up to the first that fails.
+// Runs the steps in order until one fails.
 func inOrder(steps ...func() error) error {
 	for _, step := range steps {
 		if err := step(); err != nil {
@@ -80,8 +80,8 @@ func inOrder(steps ...func() error) error {
 	return nil
 }
 
-// Makes the kind known to the server.
-func (sites sites) define() error {
+// Creates the CRD and waits until it is established.
+func (sites sites) createCRD() error {
 	var definition extensionsv1.CustomResourceDefinition
 	if err := yaml.UnmarshalStrict(siteDefinition, &definition); err != nil {
 		return err
@@ -89,7 +89,7 @@ func (sites sites) define() error {
 	if err := sites.Create(sites.session.ctx, &definition); err != nil {
 		return err
 	}
-	return eventually("the kind is established", func() bool {
+	return eventually("the CRD is established", func() bool {
 		err := sites.Get(sites.session.ctx, client.ObjectKeyFromObject(&definition), &definition)
 		return err == nil && slices.ContainsFunc(definition.Status.Conditions, func(one extensionsv1.CustomResourceDefinitionCondition) bool {
 			return one.Type == extensionsv1.Established && one.Status == extensionsv1.ConditionTrue
@@ -97,9 +97,9 @@ func (sites sites) define() error {
 	})
 }
 
-// Starts an operator, which works while it is the leader. The function that it returns ends it.
-func (sites sites) manage(settings *rest.Config) (context.CancelFunc, error) {
-	lease, renew, retry, manyOfAName := leaseDuration, 2*time.Second, 200*time.Millisecond, true
+// Starts an operator, which reconciles while it is the leader. The returned function stops it.
+func (sites sites) startManager(settings *rest.Config) (context.CancelFunc, error) {
+	lease, renew, retry, skipNameValidation := leaseDuration, 2*time.Second, 200*time.Millisecond, true
 	manager, err := ctrl.NewManager(settings, ctrl.Options{
 		Scheme:                        sites.Scheme(),
 		Cache:                         cache.Options{DefaultNamespaces: map[string]cache.Config{sites.session.namespace: {}}},
@@ -111,7 +111,7 @@ func (sites sites) manage(settings *rest.Config) (context.CancelFunc, error) {
 		LeaseDuration:                 &lease,
 		RenewDeadline:                 &renew,
 		RetryPeriod:                   &retry,
-		Controller:                    config.Controller{SkipNameValidation: &manyOfAName},
+		Controller:                    config.Controller{SkipNameValidation: &skipNameValidation},
 	})
 	if err != nil {
 		return nil, err
@@ -123,7 +123,7 @@ func (sites sites) manage(settings *rest.Config) (context.CancelFunc, error) {
 	ctx, cancel := context.WithCancel(sites.session.ctx)
 	go func() {
 		if err := manager.Start(ctx); err != nil {
-			klog.Errorf("the operator has ended: %v", err)
+			klog.Errorf("the operator has stopped: %v", err)
 		}
 	}()
 	return cancel, nil
@@ -138,7 +138,7 @@ func (sites sites) get(name string, object client.Object) error {
 	return sites.Get(sites.session.ctx, client.ObjectKey{Namespace: sites.session.namespace, Name: name}, object)
 }
 
-// Waits until the operator has done all that the present spec asks for.
+// Waits until the operator has reconciled the current generation.
 func (sites sites) ready(name string) error {
 	return eventually(name+" is ready", func() bool {
 		var site webv1.Site
@@ -149,7 +149,7 @@ func (sites sites) ready(name string) error {
 }
 
 // A site gets defaults, a finalizer, a Deployment and a status.
-func (sites sites) made() error {
+func (sites sites) checkCreation() error {
 	style := configMap("plain", nil, map[string]string{"colour": "white"})
 	style.Namespace = sites.session.namespace
 	if err := first(sites.Create(sites.session.ctx, style), sites.create("one", webv1.SiteSpec{Title: "First"}), sites.ready("one")); err != nil {
@@ -162,28 +162,28 @@ func (sites sites) made() error {
 	}
 	one := int32(1)
 	return first(
-		equal("spec with defaults", site.Spec, webv1.SiteSpec{Title: "First", Style: "plain", Replicas: &one, Access: "Everybody"}),
-		equal("finalizers", site.Finalizers, []string{sitecontroller.Finalizer}),
-		equal("generation", site.Generation, int64(1)),
-		equal("the site owns the deployment", metav1.IsControlledBy(&web, &site), true),
-		equal("colour", web.Spec.Template.Spec.Containers[0].Env[1], corev1.EnvVar{Name: "COLOUR", Value: "white"}),
+		expectEqual("spec with defaults", site.Spec, webv1.SiteSpec{Title: "First", Style: "plain", Replicas: &one, Access: "Everybody"}),
+		expectEqual("finalizers", site.Finalizers, []string{sitecontroller.Finalizer}),
+		expectEqual("generation", site.Generation, int64(1)),
+		expectEqual("the site owns the deployment", metav1.IsControlledBy(&web, &site), true),
+		expectEqual("colour", web.Spec.Template.Spec.Containers[0].Env[1], corev1.EnvVar{Name: "COLOUR", Value: "white"}),
 	)
 }
 
-// The schema holds for all writes, and the status has a door of its own.
-func (sites sites) checked() error {
+// The schema applies to all writes, and the status is only writable through its subresource.
+func (sites sites) checkValidation() error {
 	ctx, six := sites.session.ctx, int32(6)
 	var site webv1.Site
 	if err := first(
-		refused("an empty title", sites.create("bad", webv1.SiteSpec{}), apierrors.IsInvalid),
-		refused("too many replicas", sites.create("bad", webv1.SiteSpec{Title: "Bad", Replicas: &six}), apierrors.IsInvalid),
+		expectRejected("an empty title", sites.create("bad", webv1.SiteSpec{}), apierrors.IsInvalid),
+		expectRejected("too many replicas", sites.create("bad", webv1.SiteSpec{Title: "Bad", Replicas: &six}), apierrors.IsInvalid),
 		sites.get("one", &site),
 	); err != nil {
 		return err
 	}
 	old := site.DeepCopy()
 	site.Spec.Access = "Nobody"
-	if err := refused("an unknown kind of access", sites.Patch(ctx, &site, client.MergeFrom(old)), apierrors.IsInvalid); err != nil {
+	if err := expectRejected("an unknown kind of access", sites.Patch(ctx, &site, client.MergeFrom(old)), apierrors.IsInvalid); err != nil {
 		return err
 	}
 	site = *old.DeepCopy()
@@ -191,19 +191,19 @@ func (sites sites) checked() error {
 	if err := sites.Update(ctx, &site); err != nil {
 		return err
 	}
-	if err := first(equal("replicas in the status after an update of the spec", site.Status.Replicas, int32(1)), sites.ready("one")); err != nil {
+	if err := first(expectEqual("replicas in the status after an update of the spec", site.Status.Replicas, int32(1)), sites.ready("one")); err != nil {
 		return err
 	}
-	return refused("an update of an old version", sites.Status().Update(ctx, old), apierrors.IsConflict)
+	return expectRejected("an update of an old version", sites.Status().Update(ctx, old), apierrors.IsConflict)
 }
 
-// A site whose style is missing waits for it. The operator finds the sites of a style by an index.
-func (sites sites) styled() error {
+// A site waits for its missing style. The operator finds the sites of a style through an index.
+func (sites sites) checkStyleWatch() error {
 	bright := webv1.SiteSpec{Title: "Bright", Style: "bright"}
 	if err := sites.create("two", bright); err != nil {
 		return err
 	}
-	if err := eventually("two says what it misses", func() bool {
+	if err := eventually("two reports its missing style", func() bool {
 		var site webv1.Site
 		err := sites.get("two", &site)
 		ready := meta.FindStatusCondition(site.Status.Conditions, sitecontroller.Ready)
@@ -216,8 +216,8 @@ func (sites sites) styled() error {
 	return first(sites.Create(sites.session.ctx, style), sites.ready("two"))
 }
 
-// The subresource scale changes the spec, and the operator follows.
-func (sites sites) scaled() error {
+// The scale subresource changes the spec, and the operator reconciles it.
+func (sites sites) checkScaling() error {
 	var site webv1.Site
 	if err := sites.get("two", &site); err != nil {
 		return err
@@ -226,7 +226,7 @@ func (sites sites) scaled() error {
 	if err := sites.SubResource("scale").Get(ctx, &site, scale); err != nil {
 		return err
 	}
-	if err := equal("scale", []any{scale.Spec.Replicas, scale.Status}, []any{int32(1), autoscalingv1.ScaleStatus{Replicas: 1, Selector: "site=two"}}); err != nil {
+	if err := expectEqual("scale", []any{scale.Spec.Replicas, scale.Status}, []any{int32(1), autoscalingv1.ScaleStatus{Replicas: 1, Selector: "site=two"}}); err != nil {
 		return err
 	}
 	scale.Spec.Replicas = 3
@@ -239,24 +239,24 @@ func (sites sites) scaled() error {
 	})
 }
 
-// Nothing is written when all is as it should be, though each change calls the operator again.
-func (sites sites) quiet() error {
+// Nothing is written in the steady state, even though each change triggers another reconcile.
+func (sites sites) checkSteadyState() error {
 	if err := first(sites.ready("one"), sites.ready("two")); err != nil {
 		return err
 	}
 	writes := func() int { return len(sites.session.requests.with("PUT /apis/apps/")) }
 	before := writes()
 	time.Sleep(300 * time.Millisecond)
-	return equal("updates of deployments", writes(), before)
+	return expectEqual("updates of deployments", writes(), before)
 }
 
-// The second operator leads when the first has given that up.
-func (sites sites) handedOver() error {
+// The second operator takes over once the first has released its lease.
+func (sites sites) checkFailover() error {
 	return first(sites.create("later", webv1.SiteSpec{Title: "By the second"}), sites.ready("later"))
 }
 
-// The operator does its last work for a site before that is gone.
-func (sites sites) deleted() error {
+// The operator runs its finalizer before a site is removed.
+func (sites sites) checkDeletion() error {
 	site := &webv1.Site{ObjectMeta: metav1.ObjectMeta{Namespace: sites.session.namespace, Name: "one"}}
 	if err := sites.Delete(sites.session.ctx, site); err != nil {
 		return err
@@ -272,13 +272,13 @@ func (sites sites) deleted() error {
 	})
 }
 
-// A definition goes after all objects of its kind, for which the operator still does its last work.
-func (sites sites) undefined() error {
+// A CRD is removed after all its objects, whose finalizers the operator still runs.
+func (sites sites) checkCRDDeletion() error {
 	definition := &extensionsv1.CustomResourceDefinition{ObjectMeta: metav1.ObjectMeta{Name: "sites.web.example.com"}}
 	if err := sites.Delete(sites.session.ctx, definition); err != nil {
 		return err
 	}
-	if err := eventually("the definition is gone", func() bool {
+	if err := eventually("the CRD is gone", func() bool {
 		return apierrors.IsNotFound(sites.Get(sites.session.ctx, client.ObjectKeyFromObject(definition), definition))
 	}); err != nil {
 		return err

@@ -557,7 +557,7 @@ mod tests {
     use std::io::{Read as _, Write as _};
     use std::net::{Ipv4Addr, TcpStream};
 
-    use holdfast_testkit::certificates::Authority;
+    use holdfast_testkit::certificates::CertificateAuthority;
 
     use super::*;
     use crate::shard::Shards;
@@ -580,7 +580,7 @@ mod tests {
     /// Serves one port whose connections may speak this.
     fn start(shards: &Shards, speech: Speech) -> (Listeners, tempfile::TempDir, Arc<Tls>) {
         let folder = tempfile::tempdir().unwrap();
-        let authority = Authority::new(folder.path(), "ca");
+        let authority = CertificateAuthority::new(folder.path(), "ca");
         authority.issue("server", &["127.0.0.1"]);
         let settings = Settings {
             identity: Some(Identity {

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use holdfast_testkit::certificates::Authority;
+use holdfast_testkit::certificates::CertificateAuthority;
 use rustls::pki_types::CertificateDer;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpListener;
@@ -52,14 +52,14 @@ async fn meet(server: &Arc<Tls>, client: &Arc<Tls>, host: &str) -> Met {
 async fn certificates_must_be_valid_of_the_authority_and_not_revoked() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path();
-    let authority = Authority::new(path, "ca");
+    let authority = CertificateAuthority::new(path, "ca");
     authority.issue("server", &["localhost"]);
     authority.issue("good", &[]);
     authority.issue("revoked", &[]);
     authority.issue_with("expired", &[], |params| {
         params.not_after = rcgen::date_time_ymd(2021, 1, 1);
     });
-    Authority::new(path, "other").issue("foreign", &["localhost"]);
+    CertificateAuthority::new(path, "other").issue("foreign", &["localhost"]);
     authority.revoke("crl", &["revoked"]);
     let server = Settings {
         revoked: Some(path.join("crl")),
@@ -97,9 +97,9 @@ async fn certificates_must_be_valid_of_the_authority_and_not_revoked() {
 #[tokio::test]
 async fn a_write_to_a_server_that_refused_the_certificate_names_the_refusal() {
     let folder = tempfile::tempdir().unwrap();
-    let authority = Authority::new(folder.path(), "ca");
+    let authority = CertificateAuthority::new(folder.path(), "ca");
     authority.issue("server", &["localhost"]);
-    Authority::new(folder.path(), "other").issue("foreign", &["localhost"]);
+    CertificateAuthority::new(folder.path(), "other").issue("foreign", &["localhost"]);
     let server = Tls::open(side(folder.path(), "server")).unwrap();
     let client = Tls::open(side(folder.path(), "foreign")).unwrap();
     let listener = TcpListener::bind("localhost:0").await.unwrap();
@@ -141,7 +141,7 @@ async fn handshakes_between_members_do_not_wait_for_those_of_clients() {
 async fn only_allowed_names_are_accepted_on_both_sides() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path();
-    let authority = Authority::new(path, "ca");
+    let authority = CertificateAuthority::new(path, "ca");
     authority.issue("one", &["localhost", "one.example"]);
     authority.issue("two", &["localhost", "two.example"]);
     let two = Tls::open(side(path, "two")).unwrap();
@@ -169,7 +169,7 @@ async fn only_allowed_names_are_accepted_on_both_sides() {
 async fn the_next_handshake_uses_changed_files_unless_they_are_broken() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path();
-    let authority = Authority::new(path, "ca");
+    let authority = CertificateAuthority::new(path, "ca");
     authority.issue("server", &["localhost"]);
     let server = Tls::open(side(path, "server")).unwrap();
     let first = meet(&server, &server, "localhost").await.1.unwrap();
@@ -212,7 +212,7 @@ async fn clients_with_a_copy_of_a_made_certificate_trust_it() {
     // It stays after a restart.
     let again = Tls::open(settings).unwrap();
     assert_eq!(meet(&again, &first, "localhost").await.1, Ok(shown));
-    Authority::new(folder.path(), "ca");
+    CertificateAuthority::new(folder.path(), "ca");
     let other = client(folder.path().join("ca.crt"));
     assert!(meet(&again, &other, "localhost").await.1.is_err());
     // Where everybody makes certificates, nobody is checked.

@@ -4,7 +4,7 @@
 //! <data-dir>/member/lock            held while a node runs; names its process
 //! <data-dir>/member/identity.json   format, cluster, member, boot counter
 //! <data-dir>/member/wal/            the raft log (or elsewhere: --wal-dir)
-//! <data-dir>/member/db/             the database, or another one that db.current names: see `holdfast_state::engine::place`
+//! <data-dir>/member/db/             the database, or another one that db.current names: see `holdfast_state::engine::dirs`
 //! <data-dir>/member/starts          a random number for each start
 //! <data-dir>/member/remembered.json what other members were seen to have
 //! <data-dir>/member/quarantined     why this member may not take part any more
@@ -27,7 +27,8 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use holdfast_state::engine::place::{self, Place};
+use holdfast_state::engine::dirs;
+use holdfast_state::engine::dirs::DbDirs;
 use identity::{Stored, identity_of, log_cluster_of, read_identity, write_identity_on_full_disk};
 pub use recovering::Recovering;
 pub use restoring::Restoring;
@@ -65,7 +66,7 @@ pub struct Identity {
 pub struct DataDir {
     member: PathBuf,
     wal: PathBuf,
-    place: Arc<Place>,
+    place: Arc<DbDirs>,
     database: PathBuf,
     identity: Identity,
     log_cluster_id: u64,
@@ -207,7 +208,7 @@ pub fn existing_wal(data_dir: &Path, wal_dir: Option<&Path>) -> Result<PathBuf, 
 /// Where a stopped node's database is, for tools that only read. Takes no lock.
 pub fn existing_database(data_dir: &Path) -> Result<PathBuf, DataDirError> {
     let member = data_dir.join("member");
-    place::look(&member).map_err(|error| in_place(&member, error))
+    dirs::find_current(&member).map_err(|error| in_place(&member, error))
 }
 
 /// Whether the folder says that its member may not take part any more.
@@ -309,7 +310,7 @@ impl DataDir {
             return Err(DataDirError::OlderLog(wal).into());
         }
         make_folder(&wal)?;
-        let place = Place::open(&member).map_err(|error| in_place(&member, error))?;
+        let place = DbDirs::open(&member).map_err(|error| in_place(&member, error))?;
         let database = place.current().map_err(|error| in_place(&member, error))?;
         make_folder(&database)?;
         // A restore writes the identity last. The identity is there, so the restore is complete.
@@ -420,7 +421,7 @@ impl DataDir {
     }
 
     /// Which folder holds the database, and how another one takes its place.
-    pub fn place(&self) -> &Arc<Place> {
+    pub fn place(&self) -> &Arc<DbDirs> {
         &self.place
     }
 
@@ -560,7 +561,7 @@ fn refuse_foreign(member: &Path) -> Result<(), DataDirError> {
         .map(|entry| entry.file_name().to_string_lossy().into_owned())
         .collect();
     // Databases first, then by name: the error is the same each time, and as helpful as possible.
-    names.sort_unstable_by_key(|name| (!place::is_database(name), name.clone()));
+    names.sort_unstable_by_key(|name| (!dirs::is_database(name), name.clone()));
     let path = member.to_owned();
     if names.iter().any(|name| name == "snap") {
         return Err(DataDirError::OfEtcd(path));
@@ -579,7 +580,7 @@ fn refuse_foreign(member: &Path) -> Result<(), DataDirError> {
             "lock" | "starts" | "identity.json.tmp" => {}
             RESTORING => return Err(DataDirError::Unfinished(path)),
             "wal" | "db" if !has_content() => {}
-            name if name == "wal" || place::is_database(name) => {
+            name if name == "wal" || dirs::is_database(name) => {
                 let reason = format!("it is missing, but {name}/ beside it has data");
                 return Err(DataDirError::Damaged {
                     path: member.join("identity.json"),
@@ -633,7 +634,7 @@ fn sync_folder(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
-/// Turns an error of [`Place`] into one that names the member's folder.
+/// Turns an error of [`DbDirs`] into one that names the member's folder.
 fn in_place(member: &Path, error: io::Error) -> DataDirError {
     match error.kind() {
         io::ErrorKind::InvalidData => DataDirError::Damaged {

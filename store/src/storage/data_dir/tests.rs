@@ -128,7 +128,7 @@ fn a_folder_opens_the_database_that_was_made_current() {
     let opened = open(folder.path()).unwrap();
     let member = folder.path().join("member");
     assert_eq!(opened.database(), member.join("db"));
-    let other = opened.place().fresh();
+    let other = opened.place().next_path();
     fs::create_dir(&other).unwrap();
     fs::write(other.join("CURRENT"), "").unwrap();
     opened.place().switch(&other).unwrap();

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_net::shard::Mailbox;
-use holdfast_state::auth::{Asked, Caller as Known, Denial};
+use holdfast_state::auth::{Access, Caller as Known};
+use holdfast_state::types::auth_error::AuthError;
 use holdfast_state::{Reader, StoreError};
 
 use super::{Core, Shard};
@@ -179,16 +180,16 @@ impl Core {
     }
 
     /// Whether a client may have a watcher.
-    fn judge(&self, create: &Create, now: Duration) -> Result<(), Denial> {
+    fn judge(&self, create: &Create, now: Duration) -> Result<(), AuthError> {
         let reader = &self.shared.reader;
         let auth = &reader.view().auth;
         let known = create.caller.known(auth, || now)?;
         match &create.range {
             Some(range) => {
                 let (key, end) = range.bounds();
-                auth.permits(known, Asked::Read(key, &end), reader.leases())
+                auth.authorize(known, Access::Read(key, &end), reader.leases())
             }
-            None => auth.permits(known, Asked::Login, reader.leases()),
+            None => auth.authorize(known, Access::Authenticated, reader.leases()),
         }
     }
 
@@ -208,10 +209,14 @@ impl Core {
                 },
             };
             let (key, end) = watcher.interest.range.bounds();
-            if let Err(denial) = auth.permits(known, Asked::Read(key, &end), reader.leases()) {
+            if let Err(denial) = auth.authorize(known, Access::Read(key, &end), reader.leases()) {
                 ended.push((watcher.stream, watcher.watch_id, denial));
             } else if !meets(watcher.rule, &watcher.caller, reader) {
-                ended.push((watcher.stream, watcher.watch_id, Denial::Forbidden));
+                ended.push((
+                    watcher.stream,
+                    watcher.watch_id,
+                    AuthError::PermissionDenied,
+                ));
             }
         }
         // The order in the map is random.
@@ -303,11 +308,11 @@ fn meets(rule: WatchRule, caller: &Caller, reader: &Reader) -> bool {
         revision: view.auth.revision(),
     };
     let asked = if rule.needs_root {
-        Asked::Root
+        Access::Root
     } else {
-        Asked::Login
+        Access::Authenticated
     };
     view.auth.is_enabled()
         && !caller.name().is_empty()
-        && view.auth.permits(user, asked, reader.leases()).is_ok()
+        && view.auth.authorize(user, asked, reader.leases()).is_ok()
 }

@@ -1,28 +1,29 @@
-//! Taking over another member's state, whole or not at all.
+//! Atomic installation of another member's state.
 //!
-//! Either the machine switches to a database that was received ([`Machine::move_to`]), or it copies all items into its
-//! present engine, if that keeps no files ([`Machine::install`]). Both mark the new state as installed
-//! ([`snapshot::installed`]): until consensus has purged this member's raft log, the log may end before the new state,
-//! or hold other entries at its place.
+//! The state machine either switches to a received database ([`StateMachine::switch_engine`]) or, if its engine keeps
+//! no files, copies all items into it ([`StateMachine::install`]). Both mark the new state as installed
+//! ([`meta::installed`]): until Raft has purged this member's log, the log may end before the new state or hold other
+//! entries at its index.
 
 use std::mem;
 use std::sync::Arc;
 
-use super::{Machine, Options};
-use crate::engine::{Batch, Family, StateEngine, Step};
+use super::{Options, StateMachine};
+use crate::engine::{Batch, StateEngine, Step, meta};
+use crate::schema;
+use crate::schema::Family;
 use crate::types::entry::LogId;
 use crate::types::error::StoreError;
-use crate::{schema, snapshot};
 
-impl Machine {
-    /// Replaces everything with what `source` holds, as one engine batch, and makes it durable.
+impl StateMachine {
+    /// Replaces the whole state with the contents of `source` in one engine batch, and makes it durable.
     ///
-    /// Readers see the new state at once; views of the old state stay as they are.
+    /// Readers see the new state immediately; views of the old state are unaffected.
     pub fn install(&mut self, source: &dyn StateEngine) -> Result<(), StoreError> {
         if mem::replace(&mut self.is_stopped, true) {
             return Err(StoreError::Stopped);
         }
-        // No step of the sweep may run now. The next step continues in the new state, from the position stored there.
+        // Exclude GC steps. The next one continues in the new state, from the position stored there.
         let pins = self.reader.pins.clone();
         let _exclusive = pins.exclusive();
         let mut batch = Batch::default();
@@ -40,25 +41,25 @@ impl Machine {
                 Step::Next
             })?;
         }
-        if let Some(name) = snapshot::current(source)? {
-            mark(&mut batch, name.applied);
+        if let Some(meta) = meta::current(source)? {
+            mark_installed(&mut batch, meta.applied);
         }
         self.engine.write(&batch)?;
         self.engine.flush()?;
-        let installed = self.open_beside(self.engine.clone())?;
-        self.become_installed(installed);
+        let installed = self.open_installed(self.engine.clone())?;
+        self.publish_installed(installed);
         Ok(())
     }
 
-    /// Switches to another database, which holds the state at `applied` and which nobody else writes to. When it is
-    /// complete and durable, `switch` is called and makes it the database of the next start.
+    /// Switches to another database, which holds the state at `applied` and has no other writer. Once it is complete
+    /// and durable, calls `switch`, which must make it the database to open on restart.
     ///
-    /// Until then nothing changes, and after an error the machine continues with the old state. After an error of
-    /// `switch` itself the machine stays stopped: the next start may find either of the two.
+    /// Until then nothing changes, and after an error the state machine continues with the old state. If `switch`
+    /// itself fails, the state machine stays stopped: a restart may find either database.
     ///
-    /// Readers see the new state at once. A view of the old state still reads the old database, which is closed when
-    /// the last such view is dropped.
-    pub fn move_to(
+    /// Readers see the new state immediately. A view of the old state still reads the old database, which is closed
+    /// when the last such view is dropped.
+    pub fn switch_engine(
         &mut self,
         engine: Arc<dyn StateEngine>,
         applied: LogId,
@@ -67,52 +68,52 @@ impl Machine {
         if self.is_stopped {
             return Err(StoreError::Stopped);
         }
-        // The index is read before anything refers to the database: if that fails, the old state stays.
-        let installed = self.open_beside(engine.clone())?;
+        // Load the index before anything refers to the database: if that fails, the old state stays.
+        let installed = self.open_installed(engine.clone())?;
         if installed.applied != Some(applied) {
-            return Err(StoreError::damaged(format!(
+            return Err(StoreError::corrupt(format!(
                 "the database should be at log entry {}, but is at {}",
                 applied.index,
                 installed.applied.map_or(0, |id| id.index)
             )));
         }
         let mut batch = Batch::default();
-        mark(&mut batch, applied);
+        mark_installed(&mut batch, applied);
         engine.write(&batch)?;
         engine.flush()?;
         self.is_stopped = true;
-        // No step of the sweep may run now: each step must stay within one database.
+        // Exclude GC steps: each must stay within one database.
         let pins = self.reader.pins.clone();
         let _exclusive = pins.exclusive();
         switch()?;
-        self.become_installed(installed);
+        self.publish_installed(installed);
         Ok(())
     }
 
-    fn open_beside(&self, engine: Arc<dyn StateEngine>) -> Result<Self, StoreError> {
+    fn open_installed(&self, engine: Arc<dyn StateEngine>) -> Result<Self, StoreError> {
         let options = Options {
             value_budget_bytes: self.cache.budget,
         };
-        Self::open_with(engine, options, self.newest_level)
+        Self::open_with(engine, options, self.max_feature_level)
     }
 
-    /// Shows the new state to the readers of the old one.
-    fn become_installed(&mut self, mut installed: Self) {
+    /// Publishes the new state to the readers of the old one.
+    fn publish_installed(&mut self, mut installed: Self) {
         installed.operations = self.operations;
-        installed.answers_to = self.answers_to;
-        self.leases.become_other(&installed.leases);
+        installed.respond_to = self.respond_to;
+        self.leases.replace_with(&installed.leases);
         installed.leases = self.leases.clone();
         installed.reader = self.reader.clone();
-        installed.twin.begin();
+        installed.indexes.begin();
         installed.publish();
-        // Running lists keep their own views and databases. Views that are held only for speed are dropped.
+        // Running lists keep their own views and databases. Views retained only as an optimization are dropped.
         self.reader.retained.clear();
         *self = installed;
     }
 }
 
-/// Notes in the new state at which entry it was installed.
-fn mark(batch: &mut Batch, applied: LogId) {
+/// Records in the new state the entry at which it was installed.
+fn mark_installed(batch: &mut Batch, applied: LogId) {
     batch.put(
         Family::Meta,
         |out| out.extend_from_slice(schema::META_INSTALLED),

@@ -1,4 +1,4 @@
-//! The single writer: log entries in; one engine batch, a new view, answers and change sets out.
+//! The single writer: turns log entries into one engine batch, a new view, responses and change sets.
 
 mod install;
 
@@ -11,39 +11,40 @@ use holdfast_proto::command::member_change::Change;
 use holdfast_proto::command::{AuthChange, Batch as Envelope, Command, MemberChange};
 use prost::Message;
 
-use crate::auth::{Asked, Auth, Caller, LoginChange};
+use crate::auth::{Access, Auth, Caller, TokenChange};
 use crate::cluster::alarms::Alarms;
 use crate::cluster::members::Members;
-use crate::cluster::term_history::Terms;
-use crate::engine::{Batch, Family, StateEngine, Step};
+use crate::cluster::term_history::TermHistory;
+use crate::engine::{Batch, StateEngine, Step, meta};
 use crate::lease::{LeaseChange, Leases};
-use crate::mvcc::double_buffer::Twin;
+use crate::mvcc::double_buffer::DoubleBuffer;
 use crate::mvcc::history::ChangeSet;
 use crate::mvcc::index::{Builder, Index};
 use crate::mvcc::range::{Interval, Selection, versions};
 use crate::mvcc::reader::{Reader, View};
-use crate::mvcc::retained::{Edits, Retained};
-use crate::mvcc::room::Room;
+use crate::mvcc::response_budget::ResponseBudget;
+use crate::mvcc::retained::{EditCounts, RetainedViews};
 use crate::mvcc::writer::Writer;
 use crate::schema;
-use crate::snapshot::{self, SnapshotName, StoredMembership};
+use crate::schema::Family;
 use crate::types::entry::{Entry, LogId, Payload};
-use crate::types::error::{Need, StoreError};
+use crate::types::error::{StoreError, Unsupported};
 use crate::types::feature_level;
-use crate::types::record::{Record, Tip};
-use crate::types::response::{Answer, Answered, Operations, Refusal};
+use crate::types::record::{IndexEntry, Record};
+use crate::types::response::{CommandResponse, CommandResult, OperationCounts, RequestError};
+use crate::types::snapshot_meta::{SnapshotMeta, StoredMembership};
 
 /// The envelope format that this version writes and reads.
 pub const BATCH_FORMAT: u32 = 1;
 
-/// The revision of a store that was never written.
+/// The revision of an empty store.
 const FIRST_REVISION: i64 = 1;
 
-/// How a machine uses memory.
+/// Memory settings of the state machine.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Bytes for the index and for values. Keys always stay in memory. Values get the rest, but at least an eighth;
-    /// values beyond that are read from the engine.
+    /// Memory budget for the index and values, in bytes. Keys always stay in memory. Values get the rest, but at least
+    /// an eighth; values beyond that are read from the engine.
     pub value_budget_bytes: usize,
 }
 
@@ -55,85 +56,87 @@ impl Default for Options {
     }
 }
 
-/// What a call of [`Machine::apply`] did.
+/// The result of [`StateMachine::apply`].
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Outcome {
-    /// One for each command, in their order.
-    pub answers: Vec<Answered>,
-    /// One for each new revision, in their order.
+pub struct ApplyResult {
+    /// One result per command, in order.
+    pub results: Vec<CommandResult>,
+    /// One change set per new revision, in order.
     pub changes: Vec<Arc<ChangeSet>>,
-    /// What happened to leases, in order.
+    /// Lease changes, in order.
     pub leases: Vec<LeaseChange>,
-    /// What happened to the tokens of users, in order.
-    pub logins: Vec<LoginChange>,
+    /// Auth token changes, in order.
+    pub tokens: Vec<TokenChange>,
 }
 
-/// The state machine's writing side; one thread owns it.
+/// The write side of the state machine, owned by one thread.
 ///
 /// - The published view never shows anything that the engine has not accepted.
-/// - After a fault the machine refuses to continue: memory and engine may differ by a batch.
-pub struct Machine {
+/// - After an error the state machine stops, because memory and engine may differ by a batch.
+pub struct StateMachine {
     engine: Arc<dyn StateEngine>,
     reader: Reader,
-    twin: Twin,
+    indexes: DoubleBuffer,
     applied: Option<LogId>,
     membership: StoredMembership,
     encoded_membership: Bytes,
     revision: i64,
     compact_revision: i64,
-    /// The cluster's level as of the last entry applied.
-    level: u32,
-    /// The newest level that this version knows.
-    newest_level: u32,
-    /// Shared with the views: a change makes a new one.
+    /// The cluster's feature level as of the last entry applied.
+    feature_level: u32,
+    /// The highest feature level that this version supports.
+    max_feature_level: u32,
+    /// Shared with the views; copied on write.
     alarms: Arc<Alarms>,
-    /// Shared with the views, too.
+    /// Shared with the views; copied on write.
     members: Arc<Members>,
-    /// Shared with the views, too.
+    /// Shared with the views; copied on write.
     auth: Arc<Auth>,
-    /// Shared with the views, too.
-    terms: Arc<Terms>,
-    /// Shared with the readers, who see each change at once.
+    /// Shared with the views; copied on write.
+    terms: Arc<TermHistory>,
+    /// Shared with the readers, which see each change immediately.
     leases: Leases,
     batch: Batch,
     scratch: Vec<u8>,
     cache: Cache,
-    operations: Operations,
-    /// The member and boot of [`Machine::answer_only`]; none: all commands get full answers.
-    answers_to: Option<(u64, u64)>,
+    operations: OperationCounts,
+    /// The member and boot counter set by [`StateMachine::respond_only_to`]. If `None`, all commands get full
+    /// responses.
+    respond_to: Option<(u64, u64)>,
     is_stopped: bool,
 }
 
-/// Which values stay in memory.
+/// State of the value cache, which uses CLOCK eviction.
 struct Cache {
     budget: usize,
     /// The key at which the clock hand continues.
     hand: Vec<u8>,
-    /// The key at which loading values after a start continues; none when it is done.
+    /// The key at which cache warm-up continues; `None` when it is done.
     warm_from: Option<Vec<u8>>,
 }
 
-impl Machine {
+impl StateMachine {
     /// Opens the state that the engine holds, and rebuilds the index; values stay in the engine for now.
     pub fn open(engine: Arc<dyn StateEngine>, options: Options) -> Result<Self, StoreError> {
-        Self::open_with(engine, options, feature_level::newest())
+        Self::open_with(engine, options, feature_level::max_supported())
     }
 
-    /// The same for a version that knows the levels up to `newest_level`: a simulation has several versions at once.
+    /// Like [`StateMachine::open`], for a version that supports feature levels up to `max_feature_level`. A simulation
+    /// runs several versions side by side.
     pub fn open_with(
         engine: Arc<dyn StateEngine>,
         options: Options,
-        newest_level: u32,
+        max_feature_level: u32,
     ) -> Result<Self, StoreError> {
-        let level = read_level(&*engine, newest_level)?;
+        let feature_level = read_feature_level(&*engine, max_feature_level)?;
         let leases = Leases::read(&*engine)?;
         let (index, index_bytes) = read_index(&*engine, &leases)?;
-        let twin = Twin::new(index, index_bytes);
-        let state = snapshot::current(&*engine)?;
-        let alarms = Arc::new(snapshot::alarms(&*engine)?);
-        let members = Arc::new(snapshot::members(&*engine)?);
-        let auth = Arc::new(Auth::read(&*engine, level)?);
-        let terms = Arc::new(snapshot::terms(&*engine)?);
+        let indexes = DoubleBuffer::new(index, index_bytes);
+        let state = meta::current(&*engine)?;
+        let alarms = Arc::new(meta::alarms(&*engine)?);
+        let members = Arc::new(meta::members(&*engine)?);
+        let auth = Arc::new(Auth::read(&*engine, feature_level)?);
+        let terms = Arc::new(meta::terms(&*engine)?);
         let applied = state.as_ref().map(|state| state.applied);
         let revision = state
             .as_ref()
@@ -144,22 +147,22 @@ impl Machine {
             revision,
             compact_revision,
             applied,
-            level,
+            feature_level,
             alarms: alarms.clone(),
             members: members.clone(),
             auth: auth.clone(),
             terms: terms.clone(),
-            index: twin.published().clone(),
+            index: indexes.published().clone(),
             engine: engine.clone(),
             cached_bytes: 0,
-            index_bytes: twin.index_bytes(),
-            edits: Edits::default(),
-            operations: Operations::default(),
+            index_bytes: indexes.index_bytes(),
+            edits: EditCounts::default(),
+            operations: OperationCounts::default(),
         });
         let reader = Reader {
             view: Arc::new(ArcSwap::new(view)),
             missed: Arc::default(),
-            retained: Arc::new(Retained::new(retained_bytes(&options))),
+            retained: Arc::new(RetainedViews::new(retained_bytes(&options))),
             pins: Arc::default(),
             leases: leases.clone(),
         };
@@ -174,13 +177,13 @@ impl Machine {
                 hand: Vec::new(),
                 warm_from: Some(Vec::new()),
             },
-            twin,
+            indexes,
             applied,
             membership,
             revision,
             compact_revision,
-            level,
-            newest_level,
+            feature_level,
+            max_feature_level,
             alarms,
             members,
             auth,
@@ -188,21 +191,21 @@ impl Machine {
             leases,
             batch: Batch::default(),
             scratch: Vec::new(),
-            operations: Operations::default(),
-            answers_to: None,
+            operations: OperationCounts::default(),
+            respond_to: None,
             is_stopped: false,
         })
     }
 
-    /// A handle that reads what this machine publishes.
+    /// A handle that reads what this state machine publishes.
     pub fn reader(&self) -> Reader {
         self.reader.clone()
     }
 
-    /// From now on only the commands of this member and boot get keys and values in their answers: all others are
-    /// answered by the machine of another member. What commands do, and whether they are refused, does not change.
-    pub fn answer_only(&mut self, member: u64, boot: u64) {
-        self.answers_to = Some((member, boot));
+    /// Includes keys and values only in responses to commands of this member and boot; other members respond to the
+    /// rest. Does not affect what commands do or whether they are rejected.
+    pub fn respond_only_to(&mut self, member: u64, boot: u64) {
+        self.respond_to = Some((member, boot));
     }
 
     /// The last entry applied.
@@ -215,40 +218,40 @@ impl Machine {
         &self.membership
     }
 
-    /// The cluster's level as of that entry.
-    pub fn level(&self) -> u32 {
-        self.level
+    /// The cluster's feature level as of that entry.
+    pub fn feature_level(&self) -> u32 {
+        self.feature_level
     }
 
-    /// The newest level that this version knows.
-    pub fn newest_level(&self) -> u32 {
-        self.newest_level
+    /// The highest feature level that this version supports.
+    pub fn max_feature_level(&self) -> u32 {
+        self.max_feature_level
     }
 
     /// Applies entries: writes all their changes as one engine batch, then publishes the new view.
     ///
-    /// Entries at or below [`Machine::applied`] are skipped, so a replay may start anywhere.
-    pub fn apply(&mut self, entries: &[Entry]) -> Result<Outcome, StoreError> {
+    /// Entries at or below [`StateMachine::applied`] are skipped, so a replay may start anywhere.
+    pub fn apply(&mut self, entries: &[Entry]) -> Result<ApplyResult, StoreError> {
         if self.is_stopped {
             return Err(StoreError::Stopped);
         }
-        // Nothing is undone after a fault, so an early return leaves the machine stopped.
+        // Nothing is rolled back after an error, so an early return leaves the state machine stopped.
         self.is_stopped = true;
         let outcome = self.apply_batch(entries)?;
         self.is_stopped = false;
         Ok(outcome)
     }
 
-    fn apply_batch(&mut self, entries: &[Entry]) -> Result<Outcome, StoreError> {
-        self.twin.begin();
+    fn apply_batch(&mut self, entries: &[Entry]) -> Result<ApplyResult, StoreError> {
+        self.indexes.begin();
         self.batch.clear();
-        let mut answers = Vec::new();
+        let mut results = Vec::new();
         let mut applied = self.applied;
         let mut has_new_term = false;
-        let (answers_to, newest_level) = (self.answers_to, self.newest_level);
+        let (respond_to, max_feature_level) = (self.respond_to, self.max_feature_level);
         let mut writer = Writer {
             engine: &*self.engine,
-            twin: &mut self.twin,
+            indexes: &mut self.indexes,
             batch: &mut self.batch,
             scratch: &mut self.scratch,
             revision: self.revision,
@@ -257,15 +260,15 @@ impl Machine {
             alarms: &mut self.alarms,
             members: &mut self.members,
             auth: &mut self.auth,
-            login_changes: Vec::new(),
+            token_changes: Vec::new(),
             leases: &self.leases,
             lease_changes: Vec::new(),
-            level: self.level,
+            feature_level: self.feature_level,
             time_ms: 0,
             author: String::new(),
             changes: Vec::new(),
-            formers: None,
-            room: Room::new(true),
+            undo_log: None,
+            budget: ResponseBudget::new(true),
             sets: Vec::new(),
         };
         for entry in entries {
@@ -282,20 +285,20 @@ impl Machine {
                     };
                 }
                 Payload::Commands(encoded) => {
-                    let envelope = envelope(entry.id.index, encoded, newest_level)?;
-                    apply_commands(&mut writer, entry.id, &envelope, answers_to, &mut answers)?;
+                    let envelope = envelope(entry.id.index, encoded, max_feature_level)?;
+                    apply_commands(&mut writer, entry.id, &envelope, respond_to, &mut results)?;
                 }
             }
-            if self.terms.newest() != Some(entry.id.term) {
+            if self.terms.latest() != Some(entry.id.term) {
                 Arc::make_mut(&mut self.terms).begin(entry.id);
                 has_new_term = true;
             }
             applied = Some(entry.id);
         }
         let (revision, compact_revision) = (writer.revision, writer.compact_revision);
-        let level = writer.level;
+        let feature_level = writer.feature_level;
         let (changes, leases) = (writer.sets, writer.lease_changes);
-        let logins = writer.login_changes;
+        let tokens = writer.token_changes;
         if let Some(applied) = applied
             && self.applied != Some(applied)
         {
@@ -306,11 +309,11 @@ impl Machine {
                     |out| schema::put_terms(out, &self.terms),
                 );
             }
-            if level != self.level {
+            if feature_level != self.feature_level {
                 self.batch.put(
                     Family::Meta,
                     |out| out.extend_from_slice(schema::META_FORMAT),
-                    |out| schema::put_level(out, level),
+                    |out| schema::put_feature_level(out, feature_level),
                 );
             }
             let membership = (self.membership.log_id, &*self.encoded_membership);
@@ -318,7 +321,7 @@ impl Machine {
                 Family::Meta,
                 |out| out.extend_from_slice(schema::META_STATE),
                 |out| {
-                    // Everything that is readable is also retained, for now.
+                    // Currently the retained revision always equals the compacted revision.
                     let retained_revision = compact_revision;
                     schema::put_state(
                         out,
@@ -334,27 +337,27 @@ impl Machine {
         }
         (self.applied, self.revision, self.compact_revision) =
             (applied, revision, compact_revision);
-        self.level = level;
-        for answer in answers
+        self.feature_level = feature_level;
+        for response in results
             .iter()
-            .filter_map(|answered| answered.outcome.as_ref().ok())
+            .filter_map(|command_result| command_result.result.as_ref().ok())
         {
-            self.operations.add(answer);
+            self.operations.add(response);
         }
-        self.recall_missed();
+        self.cache_missed();
         self.strip_large(&changes);
         self.strip_beyond_budget();
         self.publish();
-        Ok(Outcome {
-            answers,
+        Ok(ApplyResult {
+            results,
             changes,
             leases,
-            logins,
+            tokens,
         })
     }
 
-    /// Makes everything applied so far durable and names it.
-    pub fn flush(&mut self) -> Result<Option<SnapshotName>, StoreError> {
+    /// Makes everything applied so far durable and returns its snapshot metadata.
+    pub fn flush(&mut self) -> Result<Option<SnapshotMeta>, StoreError> {
         if self.is_stopped {
             return Err(StoreError::Stopped);
         }
@@ -362,23 +365,23 @@ impl Machine {
         self.durable()
     }
 
-    /// The state that a crash at this moment would leave; none if nothing applied is durable yet.
-    pub fn durable(&self) -> Result<Option<SnapshotName>, StoreError> {
-        snapshot::durable(&*self.engine)
+    /// The state that a crash at this moment would leave; `None` if nothing applied is durable yet.
+    pub fn durable(&self) -> Result<Option<SnapshotMeta>, StoreError> {
+        meta::durable(&*self.engine)
     }
 
-    /// Loads values back into memory after a start, at most `max_items` of them, while the budget lasts.
+    /// Warms the value cache after a restart with at most `max_items` values, within the budget.
     ///
-    /// Returns how many it loaded; after 0 there is nothing left to do. The apply thread calls this when it is idle.
+    /// Returns the number loaded; 0 means that warm-up is complete. The apply thread calls this when it is idle.
     pub fn warm(&mut self, max_items: usize) -> Result<usize, StoreError> {
         let Some(from) = self.cache.warm_from.take() else {
             return Ok(0);
         };
-        if self.is_stopped || self.twin.cached_bytes() >= self.room_for_values() {
+        if self.is_stopped || self.indexes.cached_bytes() >= self.value_budget() {
             return Ok(0);
         }
         let mut records = Vec::new();
-        let mut room = self.room_for_values() - self.twin.cached_bytes();
+        let mut remaining_bytes = self.value_budget() - self.indexes.cached_bytes();
         let all = Selection::Interval(Interval {
             start: &from,
             end: None,
@@ -386,73 +389,74 @@ impl Machine {
         versions(&*self.engine, &all, self.revision, &mut |stored| {
             let (_, _, record) = schema::kv_value(stored)?;
             let len = record.encoded().len();
-            let has_room = records.len() < max_items && len <= room;
-            if has_room {
-                room -= len;
+            let fits = records.len() < max_items && len <= remaining_bytes;
+            if fits {
+                remaining_bytes -= len;
                 records.push(record);
             }
-            Ok(if has_room { Step::Next } else { Step::Stop })
+            Ok(if fits { Step::Next } else { Step::Stop })
         })?;
-        // Fewer than `max_items`: the budget is full or no version is left, so loading is over.
+        // Fewer than `max_items` means that the budget is full or all values are loaded, so warm-up is complete.
         if records.len() == max_items
             && let Some(last) = records.last()
         {
             self.cache.warm_from = Some([last.key(), &[0]].concat());
         }
-        self.twin.begin();
+        self.indexes.begin();
         let loaded = records.len();
         for record in records {
-            self.recall(record);
+            self.cache_record(record);
         }
         self.publish();
         Ok(loaded)
     }
 
-    /// Takes back into memory what readers had to fetch from the engine.
-    fn recall_missed(&mut self) {
+    /// Caches the values that readers had to fetch from the engine.
+    fn cache_missed(&mut self) {
         let missed = match self.reader.missed.try_lock() {
             Some(mut missed) if !missed.is_empty() => std::mem::take(&mut *missed),
             _ => return,
         };
         for record in missed {
-            self.recall(record);
+            self.cache_record(record);
         }
     }
 
-    /// Puts a record in place of its stripped tip, if that is still the newest version.
-    fn recall(&mut self, record: Record) {
-        let tip = self.twin.working().get(record.key());
+    /// Replaces a stripped index entry with its full record, if that is still the latest version.
+    fn cache_record(&mut self, record: Record) {
+        let entry = self.indexes.working().get(record.key());
         if !self.is_too_large(&record)
-            && tip.is_some_and(|tip| {
-                tip.record().is_none() && tip.mod_revision() == record.mod_revision()
+            && entry.is_some_and(|entry| {
+                entry.record().is_none() && entry.mod_revision() == record.mod_revision()
             })
         {
-            self.twin.insert(Tip::from(record));
+            self.indexes.insert(IndexEntry::from(record));
         }
     }
 
-    /// Bytes that values may take: what the index leaves of the budget, but at least an eighth of the budget.
-    fn room_for_values(&self) -> usize {
+    /// Returns the bytes available for values: the budget minus the index, but at least an eighth of the budget.
+    fn value_budget(&self) -> usize {
         let budget = self.cache.budget;
-        let left = budget.saturating_sub(self.twin.index_bytes());
-        left.max(budget / 8)
+        let remaining = budget.saturating_sub(self.indexes.index_bytes());
+        remaining.max(budget / 8)
     }
 
-    /// Large values come into memory only while a quarter of the room is enough. So they cannot push out the many small ones,
-    /// which gain far more from being there.
+    /// Large values are cached only while at most a quarter of the value budget is used, so that they cannot evict the
+    /// many small values, which gain far more from caching.
     fn is_too_large(&self, record: &Record) -> bool {
-        const LARGE: usize = 128 * 1024;
-        record.encoded().len() >= LARGE && self.twin.cached_bytes() > self.room_for_values() / 4
+        const LARGE_VALUE_BYTES: usize = 128 * 1024;
+        record.encoded().len() >= LARGE_VALUE_BYTES
+            && self.indexes.cached_bytes() > self.value_budget() / 4
     }
 
     fn strip_large(&mut self, sets: &[Arc<ChangeSet>]) {
         for change in sets.iter().flat_map(|set| &set.changes) {
             if self.is_too_large(&change.record)
-                && let Some(tip) = self.twin.working().get(change.record.key())
-                && tip.is_strippable()
+                && let Some(entry) = self.indexes.working().get(change.record.key())
+                && entry.is_strippable()
             {
-                let stripped = tip.strip(&mut self.scratch);
-                self.twin.insert(stripped);
+                let stripped = entry.strip(&mut self.scratch);
+                self.indexes.insert(stripped);
             }
         }
     }
@@ -460,72 +464,74 @@ impl Machine {
     /// Strips values leaf by leaf, until the rest fits. Skips leaves that were used since the clock hand last passed.
     fn strip_beyond_budget(&mut self) {
         let mut wraps = 0;
-        // The first round may find only leaves in use. After the second round, everything that can be stripped is.
-        while self.twin.cached_bytes() > self.room_for_values() && wraps < 3 {
-            let Some((is_used, tips)) = self.twin.working().clock(&self.cache.hand) else {
+        // The first pass may find only recently used leaves. After the second, everything strippable is stripped.
+        while self.indexes.cached_bytes() > self.value_budget() && wraps < 3 {
+            let Some((is_used, entries)) = self.indexes.working().clock(&self.cache.hand) else {
                 self.cache.hand.clear();
                 wraps += 1;
                 continue;
             };
-            let stripped: Vec<Tip> = if is_used {
+            let stripped: Vec<IndexEntry> = if is_used {
                 Vec::new()
             } else {
-                let tips = tips.iter().filter(|tip| tip.is_strippable());
-                tips.map(|tip| tip.strip(&mut self.scratch)).collect()
+                let entries = entries.iter().filter(|entry| entry.is_strippable());
+                entries
+                    .map(|entry| entry.strip(&mut self.scratch))
+                    .collect()
             };
             self.cache.hand.clear();
-            if let Some(last) = tips.last() {
+            if let Some(last) = entries.last() {
                 self.cache.hand.extend_from_slice(last.key());
                 self.cache.hand.push(0);
             }
-            for tip in stripped {
-                self.twin.insert(tip);
+            for entry in stripped {
+                self.indexes.insert(entry);
             }
         }
     }
 
     fn publish(&mut self) {
-        let index = self.twin.finish();
+        let index = self.indexes.finish();
         self.reader.publish(Arc::new(View {
             revision: self.revision,
             compact_revision: self.compact_revision,
             applied: self.applied,
-            level: self.level,
+            feature_level: self.feature_level,
             alarms: self.alarms.clone(),
             members: self.members.clone(),
             auth: self.auth.clone(),
             terms: self.terms.clone(),
             index,
             engine: self.engine.clone(),
-            cached_bytes: self.twin.cached_bytes(),
-            index_bytes: self.twin.index_bytes(),
-            edits: self.twin.total(),
+            cached_bytes: self.indexes.cached_bytes(),
+            index_bytes: self.indexes.index_bytes(),
+            edits: self.indexes.total(),
             operations: self.operations,
         }));
     }
 }
 
-/// Bytes that older views may keep in memory in addition to the newest one.
+/// Returns the memory budget of retained views, in addition to the latest view.
 fn retained_bytes(options: &Options) -> u64 {
-    const LEAST: usize = 16 << 20;
-    (options.value_budget_bytes / 4).max(LEAST) as u64
+    const MIN_BYTES: usize = 16 << 20;
+    (options.value_budget_bytes / 4).max(MIN_BYTES) as u64
 }
 
-/// The level of a database. One above `newest` is refused: a newer version wrote it.
-fn read_level(engine: &dyn StateEngine, newest: u32) -> Result<u32, StoreError> {
-    match snapshot::level(engine)? {
-        Some(found) if found > newest => Err(StoreError::NewerLevel {
+/// Reads the feature level of a database. Rejects a level above `max_level`, which a newer version wrote.
+fn read_feature_level(engine: &dyn StateEngine, max_level: u32) -> Result<u32, StoreError> {
+    match meta::feature_level(engine)? {
+        Some(found) if found > max_level => Err(StoreError::NewerFeatureLevel {
             found,
-            known: newest,
+            known: max_level,
         }),
         Some(found) => Ok(found),
-        // A new database. Its level rises with the first entry that carries a higher one.
+        // A new database. Its feature level rises with the first entry that carries a higher one.
         None => {
             let mut batch = Batch::default();
             batch.put(
                 Family::Meta,
                 |out| out.extend_from_slice(schema::META_FORMAT),
-                |out| schema::put_level(out, feature_level::OLDEST),
+                |out| schema::put_feature_level(out, feature_level::OLDEST),
             );
             engine.write(&batch)?;
             Ok(feature_level::OLDEST)
@@ -533,58 +539,59 @@ fn read_level(engine: &dyn StateEngine, newest: u32) -> Result<u32, StoreError> 
     }
 }
 
-/// Builds the index without values, and counts the bytes of its tips. Tells the leases which keys they have.
+/// Builds the index without values and returns it with the size of its entries. Attaches keys to their leases.
 fn read_index(engine: &dyn StateEngine, leases: &Leases) -> Result<(Index, usize), StoreError> {
     let (mut builder, mut bytes) = (Builder::default(), 0);
     let mut scratch = Vec::new();
-    let mut fault = None;
+    let mut failure = None;
     engine.scan(
         Family::Tip,
         &[],
         None,
-        &mut |key, stored, _| match schema::tip(&mut scratch, key, stored) {
-            Ok(tip) => {
-                bytes += tip.fixed_bytes();
-                leases.moved(key, 0, tip.tags().lease);
-                builder.push(tip);
+        &mut |key, stored, _| match schema::decode_index_entry(&mut scratch, key, stored) {
+            Ok(entry) => {
+                bytes += entry.fixed_bytes();
+                leases.move_key(key, 0, entry.meta().lease);
+                builder.push(entry);
                 Step::Next
             }
             Err(error) => {
-                fault = Some(error);
+                failure = Some(error);
                 Step::Stop
             }
         },
     )?;
-    fault.map_or_else(|| Ok((builder.finish(), bytes)), Err)
+    failure.map_or_else(|| Ok((builder.finish(), bytes)), Err)
 }
 
-/// The commands of an entry, if a version that knows the levels up to `newest_level` can apply all of them.
-fn envelope(index: u64, encoded: &Bytes, newest_level: u32) -> Result<Envelope, StoreError> {
+/// Decodes the commands of an entry. Fails unless all are supported at `max_feature_level`.
+fn envelope(index: u64, encoded: &Bytes, max_feature_level: u32) -> Result<Envelope, StoreError> {
     let envelope = Envelope::decode(encoded.clone())
         .map_err(|source| StoreError::Undecodable { index, source })?;
-    let needs = |needs| StoreError::UnknownCommand { index, needs };
+    let unsupported = |unsupported| StoreError::UnknownCommand { index, unsupported };
     if envelope.format != BATCH_FORMAT {
-        return Err(needs(Need::Format(envelope.format)));
+        return Err(unsupported(Unsupported::Format(envelope.format)));
     }
-    if envelope.feature_level > newest_level {
-        return Err(needs(Need::FeatureLevel(envelope.feature_level)));
+    if envelope.feature_level > max_feature_level {
+        return Err(unsupported(Unsupported::FeatureLevel(
+            envelope.feature_level,
+        )));
     }
     let mut ops = envelope.commands.iter().map(|command| command.op.as_ref());
-    match ops.position(|op| !feature_level::is_known(op, newest_level)) {
-        Some(place) => Err(needs(Need::Command(place))),
+    match ops.position(|op| !feature_level::is_supported(op, max_feature_level)) {
+        Some(pos) => Err(unsupported(Unsupported::Command(pos))),
         None => Ok(envelope),
     }
 }
 
-/// The changes of members in an entry's commands, in their order. For code that looks ahead in the log, before the
-/// entry is applied. If applying the entry would fail in a version that knows the levels up to `newest_level`, this fails,
-/// too.
+/// Returns the membership changes in an entry, in order, for callers that look ahead in the log. Fails if a version
+/// that supports feature levels up to `max_feature_level` could not apply the entry.
 pub fn member_changes(
     index: u64,
     encoded: &Bytes,
-    newest_level: u32,
+    max_feature_level: u32,
 ) -> Result<Vec<Change>, StoreError> {
-    let commands = envelope(index, encoded, newest_level)?.commands;
+    let commands = envelope(index, encoded, max_feature_level)?.commands;
     let changes = commands.into_iter().filter_map(|command| match command.op {
         Some(Op::MemberChange(MemberChange { change })) => change,
         _ => None,
@@ -596,25 +603,25 @@ fn apply_commands(
     writer: &mut Writer<'_>,
     id: LogId,
     envelope: &Envelope,
-    answers_to: Option<(u64, u64)>,
-    answers: &mut Vec<Answered>,
+    respond_to: Option<(u64, u64)>,
+    results: &mut Vec<CommandResult>,
 ) -> Result<(), StoreError> {
-    writer.rise(envelope.feature_level);
-    writer.time_ms = if writer.level >= feature_level::TIMES {
+    writer.raise_feature_level(envelope.feature_level);
+    writer.time_ms = if writer.feature_level >= feature_level::TIMES {
         envelope.leader_time_ms
     } else {
         0
     };
-    answers.reserve(envelope.commands.len());
+    results.reserve(envelope.commands.len());
     for command in &envelope.commands {
         let origin = (command.member, command.boot);
-        writer.room = Room::new(answers_to.is_none_or(|here| here == origin));
-        if writer.level >= feature_level::AUTHORS {
+        writer.budget = ResponseBudget::new(respond_to.is_none_or(|here| here == origin));
+        if writer.feature_level >= feature_level::AUTHORS {
             writer.author.clone_from(&command.user);
         }
         let op = command.op.as_ref();
         let op = op.expect("unknown commands were rejected before");
-        let outcome = apply_command(writer, id, caller_of(command), op)?;
+        let result = apply_command(writer, id, caller_of(command), op)?;
         writer.finish_command();
         let &Command {
             member,
@@ -622,17 +629,17 @@ fn apply_commands(
             sequence,
             ..
         } = command;
-        answers.push(Answered {
+        results.push(CommandResult {
             member,
             boot,
             sequence,
-            outcome,
+            result,
         });
     }
     Ok(())
 }
 
-/// In whose name a command was sent.
+/// Returns the identity under which a command was proposed.
 fn caller_of(command: &Command) -> Caller<'_> {
     match command.auth_revision {
         0 => Caller::Node,
@@ -648,44 +655,50 @@ fn apply_command(
     LogId { term, index }: LogId,
     caller: Caller<'_>,
     op: &Op,
-) -> Result<Result<Answer, Refusal>, StoreError> {
-    if let Some(refusal) = writer.alarms.refuses(op) {
-        return Ok(Err(refusal));
+) -> Result<Result<CommandResponse, RequestError>, StoreError> {
+    if let Some(error) = writer.alarms.rejects(op) {
+        return Ok(Err(error));
     }
-    let asked = Asked::Command(op);
-    if let Err(denial) = writer.auth.permits(caller, asked, writer.leases) {
-        return Ok(Err(denial.into()));
+    let access = Access::Command(op);
+    if let Err(error) = writer.auth.authorize(caller, access, writer.leases) {
+        return Ok(Err(error.into()));
     }
     Ok(match op {
-        Op::Put(request) | Op::NextPut(request) => writer.put(request)?.map(Answer::Put),
+        Op::Put(request) | Op::NextPut(request) => writer.put(request)?.map(CommandResponse::Put),
         Op::DeleteRange(request) => {
-            let answer = writer.delete_range(request)?;
-            if writer.room.is_over() {
-                return Ok(Err(Refusal::AnswerTooLong));
+            let response = writer.delete_range(request)?;
+            if writer.budget.is_exceeded() {
+                return Ok(Err(RequestError::ResponseTooLarge));
             }
-            Ok(Answer::DeleteRange(answer))
+            Ok(CommandResponse::DeleteRange(response))
         }
-        Op::Txn(request) => writer.txn(request)?.map(Answer::Txn),
-        Op::Compact(request) => writer.compact(request).map(Answer::Compact),
-        Op::Alarm(request) => Ok(Answer::Alarm(writer.alarm(request))),
+        Op::Txn(request) => writer.txn(request)?.map(CommandResponse::Txn),
+        Op::Compact(request) => writer.compact(request).map(CommandResponse::Compact),
+        Op::Alarm(request) => Ok(CommandResponse::Alarm(writer.alarm(request))),
         Op::MemberChange(MemberChange { change }) => {
             let change = change.as_ref();
             writer.member(change.expect("unknown commands were rejected before"))
         }
-        Op::LeaseGrant(request) => writer.lease_grant(request, index).map(Answer::LeaseGrant),
-        Op::LeaseRevoke(request) => writer.lease_end(request.id).map(Answer::LeaseRevoke),
+        Op::LeaseGrant(request) => writer
+            .lease_grant(request, index)
+            .map(CommandResponse::LeaseGrant),
+        Op::LeaseRevoke(request) => writer
+            .lease_revoke(request.id)
+            .map(CommandResponse::LeaseRevoke),
         Op::LeaseCheckpoints(request) => {
             if request.term != term {
-                return Ok(Err(Refusal::LeaderGone));
+                return Ok(Err(RequestError::LeaderChanged));
             }
             writer.lease_checkpoint(&request.checkpoints);
-            Ok(Answer::LeaseCheckpoints)
+            Ok(CommandResponse::LeaseCheckpoints)
         }
         Op::LeaseExpiry(expiry) => {
             if expiry.term != term {
-                return Ok(Err(Refusal::LeaderGone));
+                return Ok(Err(RequestError::LeaderChanged));
             }
-            writer.lease_expire(expiry).map(Answer::LeaseRevoke)
+            writer
+                .lease_expire(expiry)
+                .map(CommandResponse::LeaseRevoke)
         }
         Op::AuthChange(AuthChange { change }) => {
             let change = change.as_ref();

@@ -1,4 +1,4 @@
-//! The keys that a user may read, or write: ranges that are merged when rights change, and only looked up afterwards.
+//! The key ranges that a user may read or write. They are merged when permissions change, so checks are lookups.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -6,20 +6,20 @@ use std::ops::Bound;
 use bytes::Bytes;
 use holdfast_proto::etcd::authpb::Permission;
 
-/// Ranges in order. No two of them touch each other, so a range of keys that is covered lies within one of them.
+/// Sorted, non-adjacent ranges. Any covered key range therefore is within one of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Ranges(Vec<Range>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Range {
     start: Bytes,
-    /// The first key behind it; none if it has no end.
+    /// The exclusive end; `None` if unbounded.
     end: Option<Bytes>,
 }
 
 impl Range {
-    /// The range of a permission; none if it is empty.
-    fn of(permission: &Permission) -> Option<Self> {
+    /// The range of a permission; `None` if it is empty.
+    fn from_permission(permission: &Permission) -> Option<Self> {
         let (start, end) = (&permission.key, &permission.range_end);
         let end = match &end[..] {
             [] => Some([&start[..], &[0]].concat().into()),
@@ -39,13 +39,13 @@ impl Range {
 impl Ranges {
     /// Merges the ranges of permissions.
     pub(super) fn new<'a>(permissions: impl Iterator<Item = &'a Permission>) -> Self {
-        let mut ranges: Vec<Range> = permissions.filter_map(Range::of).collect();
+        let mut ranges: Vec<Range> = permissions.filter_map(Range::from_permission).collect();
         ranges.sort_unstable_by(|a, b| a.start.cmp(&b.start));
         let mut merged: Vec<Range> = Vec::with_capacity(ranges.len());
         for range in ranges {
             match merged.last_mut() {
                 Some(last) if last.end.as_ref().is_none_or(|end| *end >= range.start) => {
-                    // Without an end comes last, which `None` does not say by itself.
+                    // `None` means unbounded and must win, unlike in the ordering of `Option`.
                     last.end = match (last.end.take(), range.end) {
                         (Some(one), Some(other)) => Some(one.max(other)),
                         _ => None,
@@ -57,15 +57,15 @@ impl Ranges {
         Self(merged)
     }
 
-    /// The range that has a key.
+    /// Returns the range that contains `key`.
     fn find(&self, key: &[u8]) -> Option<&Range> {
-        let behind = self.0.partition_point(|range| &range.start[..] <= key);
-        let range = &self.0[behind.checked_sub(1)?];
+        let after = self.0.partition_point(|range| &range.start[..] <= key);
+        let range = &self.0[after.checked_sub(1)?];
         range.contains(key).then_some(range)
     }
 
-    /// Whether all keys that `key` and `range_end` name belong to the ranges. If they name none, the first key counts.
-    pub(super) fn cover(&self, key: &[u8], range_end: &[u8]) -> bool {
+    /// Returns whether all keys from `key` to `range_end` are covered. For an empty range, only `key` is checked.
+    pub(super) fn covers(&self, key: &[u8], range_end: &[u8]) -> bool {
         self.find(key)
             .is_some_and(|range| match (range_end, &range.end) {
                 ([], _) | (_, None) => true,
@@ -74,16 +74,16 @@ impl Ranges {
             })
     }
 
-    /// Whether all of these keys belong to the ranges. Takes time for each range, not for each key.
-    pub(super) fn cover_all(&self, keys: &BTreeSet<Bytes>) -> bool {
+    /// Returns whether all of these keys are covered. The cost depends on the number of ranges, not of keys.
+    pub(super) fn covers_all(&self, keys: &BTreeSet<Bytes>) -> bool {
         let mut next = keys.first();
         while let Some(key) = next {
             next = match self.find(key) {
                 None => return false,
                 Some(Range { end: None, .. }) => None,
                 Some(Range { end: Some(end), .. }) => {
-                    let behind = (Bound::Included(&end[..]), Bound::Unbounded);
-                    keys.range::<[u8], _>(behind).next()
+                    let after = (Bound::Included(&end[..]), Bound::Unbounded);
+                    keys.range::<[u8], _>(after).next()
                 }
             };
         }
@@ -98,17 +98,17 @@ mod tests {
 
     use super::*;
 
-    /// Short keys of few letters, so that ranges meet.
-    fn any_key(random: &mut StdRng) -> Vec<u8> {
+    /// Short keys from a small alphabet, so that ranges overlap.
+    fn random_key(random: &mut StdRng) -> Vec<u8> {
         let len = random.random_range(1..4);
         (0..len).map(|_| random.random_range(0..4)).collect()
     }
 
-    fn any_end(random: &mut StdRng) -> Vec<u8> {
+    fn random_end(random: &mut StdRng) -> Vec<u8> {
         match random.random_range(0..5) {
             0 => Vec::new(),
             1 => vec![0],
-            _ => any_key(random),
+            _ => random_key(random),
         }
     }
 
@@ -125,8 +125,8 @@ mod tests {
         all
     }
 
-    /// etcd's convention, key by key.
-    fn names(key: &[u8], end: &[u8], one: &[u8]) -> bool {
+    /// Returns whether the range contains a key, by etcd's convention.
+    fn in_range(key: &[u8], end: &[u8], one: &[u8]) -> bool {
         match end {
             [] => one == key,
             [0] => one >= key,
@@ -143,26 +143,26 @@ mod tests {
         for _ in 0..3000 {
             let permissions: Vec<Permission> = (0..random.random_range(0..6))
                 .map(|_| Permission {
-                    key: any_key(&mut random).into(),
-                    range_end: any_end(&mut random).into(),
+                    key: random_key(&mut random).into(),
+                    range_end: random_end(&mut random).into(),
                     ..Permission::default()
                 })
                 .collect();
             let ranges = Ranges::new(permissions.iter());
             let allows = |one: &[u8]| {
                 let mut permissions = permissions.iter();
-                permissions.any(|known| names(&known.key, &known.range_end, one))
+                permissions.any(|existing| in_range(&existing.key, &existing.range_end, one))
             };
             for one in &all {
                 assert_eq!(
-                    ranges.cover(one, b""),
+                    ranges.covers(one, b""),
                     allows(one),
                     "{one:?} {permissions:?}"
                 );
             }
-            let (key, end) = (any_key(&mut random), any_end(&mut random));
-            let wanted: Vec<_> = all.iter().filter(|one| names(&key, &end, one)).collect();
-            let is_covered = ranges.cover(&key, &end);
+            let (key, end) = (random_key(&mut random), random_end(&mut random));
+            let wanted: Vec<_> = all.iter().filter(|one| in_range(&key, &end, one)).collect();
+            let is_covered = ranges.covers(&key, &end);
             covered += usize::from(is_covered);
             // Keys may be longer than those tried here, so a range that is covered key by key may still have a gap.
             assert!(
@@ -174,7 +174,7 @@ mod tests {
                 .filter(|_| random.random_bool(0.02))
                 .map(|key| Bytes::copy_from_slice(key))
                 .collect();
-            assert_eq!(ranges.cover_all(&some), some.iter().all(|one| allows(one)));
+            assert_eq!(ranges.covers_all(&some), some.iter().all(|one| allows(one)));
         }
         assert!(covered > 100, "{covered}");
     }
@@ -193,14 +193,14 @@ mod tests {
             (b"a", b"f", false),
             (b"a", b"\0", false),
             (b"e", b"", false),
-            // Without any key, the first one counts.
+            // For an empty range, only its first key is checked.
             (b"b", b"a", true),
             (b"z", b"a", false),
         ];
         for (key, end, expected) in table {
-            assert_eq!(ranges.cover(key, end), expected, "{key:?} {end:?}");
+            assert_eq!(ranges.covers(key, end), expected, "{key:?} {end:?}");
         }
         let open = Ranges::new([permission(b"b", b"\0"), permission(b"a", b"c")].iter());
-        assert!(open.cover(b"a", b"\0") && open.cover(b"a", b"zz") && !open.cover(b"A", b"\0"));
+        assert!(open.covers(b"a", b"\0") && open.covers(b"a", b"zz") && !open.covers(b"A", b"\0"));
     }
 }

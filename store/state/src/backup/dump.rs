@@ -1,31 +1,31 @@
-//! Reads a database item by item, for people to look at, even if it is damaged. Changes nothing.
+//! Read-only, item-by-item inspection of a database, even a corrupt one.
 
 use crate::cluster::alarms::Alarms;
 use crate::cluster::members::Members;
-use crate::engine::{Family, StateEngine, Step};
+use crate::engine::{StateEngine, Step, meta};
 use crate::schema;
-use crate::schema::Op;
-use crate::snapshot::{self, SnapshotName};
+use crate::schema::{Family, Op};
 use crate::types::error::StoreError;
 use crate::types::record::Fields;
+use crate::types::snapshot_meta::SnapshotMeta;
 
-/// What the database says about itself.
+/// The metadata of a database.
 #[derive(Debug)]
 pub struct Summary {
-    /// The cluster's level as of the state; none if nothing was ever written.
-    pub level: Option<u32>,
-    /// Which state it holds; none before the first entry.
-    pub state: Option<SnapshotName>,
-    /// The alarms that are on.
+    /// The cluster's feature level as of the state; `None` if nothing was ever written.
+    pub feature_level: Option<u32>,
+    /// The snapshot metadata; `None` before the first entry.
+    pub state: Option<SnapshotMeta>,
+    /// The alarms that are active.
     pub alarms: Alarms,
-    /// The members that the cluster should have; empty if none were ever set.
+    /// The desired members; empty if none were ever set.
     pub members: Members,
 }
 
-/// Which items are wanted.
+/// Selects the items to visit.
 #[derive(Clone, Copy, Debug)]
-pub struct Wanted<'a> {
-    /// Only items of keys that begin with this. Items of family `meta` belong to no key, and are always wanted.
+pub struct Filter<'a> {
+    /// Only keys with this prefix. Items of column family `meta` belong to no key and always match.
     pub prefix: &'a [u8],
     /// Only items of this revision and later ones.
     pub from_revision: i64,
@@ -34,60 +34,60 @@ pub struct Wanted<'a> {
 /// One item.
 #[derive(Debug)]
 pub enum Item<'a> {
-    /// Family `kv`: one version of a key.
+    /// Column family `kv`: one version of a key.
     Version {
-        /// What it does to the key.
+        /// The operation.
         op: Op,
-        /// Its place within its revision.
+        /// The sub-revision.
         sub: u32,
         /// Whether a later write of the same revision superseded it.
         superseded: bool,
         /// The version.
         fields: Fields<'a>,
     },
-    /// Family `tip`: a live key, without its value.
+    /// Column family `tip`: a live key, without its value.
     Live {
-        /// The key and everything about it but the value.
+        /// The key and its metadata, without the value.
         fields: Fields<'a>,
         /// The length of the value.
         value_len: u64,
     },
-    /// Family `log`: a change.
+    /// Column family `log`: a change.
     Change {
         /// Its revision.
         revision: i64,
-        /// Its place within the revision.
+        /// The sub-revision.
         sub: u32,
-        /// What it does.
+        /// The operation.
         op: Op,
         /// The key that it changes.
         key: &'a [u8],
     },
-    /// Family `meta`: something about the database, as it is stored.
+    /// Column family `meta`: a raw metadata item.
     Meta {
         /// Its name.
         name: &'a [u8],
         /// Its value.
         value: &'a [u8],
     },
-    /// An item that cannot be understood, as it is stored.
-    Damaged {
+    /// A raw item that cannot be decoded.
+    Corrupt {
         /// Its key.
         key: &'a [u8],
         /// Its value.
         value: &'a [u8],
-        /// What is wrong with it.
+        /// The reason.
         error: StoreError,
     },
 }
 
-/// Reads what a database says about itself.
+/// Reads the metadata of a database.
 pub fn summary(engine: &dyn StateEngine) -> Result<Summary, StoreError> {
     Ok(Summary {
-        level: snapshot::level(engine)?,
-        state: snapshot::current(engine)?,
-        alarms: snapshot::alarms(engine)?,
-        members: snapshot::members(engine)?,
+        feature_level: meta::feature_level(engine)?,
+        state: meta::current(engine)?,
+        alarms: meta::alarms(engine)?,
+        members: meta::members(engine)?,
     })
 }
 
@@ -101,19 +101,19 @@ pub fn live_keys(engine: &dyn StateEngine) -> Result<u64, StoreError> {
     Ok(count)
 }
 
-/// Visits the wanted items of a family in their order, until the visitor returns false. An error means that the engine
-/// cannot read on. An item that can be read but not understood is visited as [`Item::Damaged`].
+/// Visits the matching items of a column family in order, until the visitor returns false. An error means that the
+/// engine cannot continue reading. An item that cannot be decoded is visited as [`Item::Corrupt`].
 pub fn items(
     engine: &dyn StateEngine,
     family: Family,
-    wanted: &Wanted<'_>,
+    filter: &Filter<'_>,
     visit: &mut dyn FnMut(Item<'_>) -> bool,
 ) -> Result<(), StoreError> {
     let mut from = Vec::new();
     match family {
-        Family::Kv => schema::put_kv_bound(&mut from, wanted.prefix),
-        Family::Tip => from.extend_from_slice(wanted.prefix),
-        Family::Log => from.extend_from_slice(&schema::log_bound(wanted.from_revision.max(0))),
+        Family::Kv => schema::put_kv_bound(&mut from, filter.prefix),
+        Family::Tip => from.extend_from_slice(filter.prefix),
+        Family::Log => from.extend_from_slice(&schema::log_bound(filter.from_revision.max(0))),
         Family::Meta => {}
     }
     let is_sorted_by_key = matches!(family, Family::Kv | Family::Tip);
@@ -124,38 +124,43 @@ pub fn items(
         if is_sorted_by_key && !key.starts_with(&start) {
             return Step::Stop;
         }
-        let goes_on = match family {
-            Family::Kv => version(key, value, wanted, visit),
-            Family::Tip => live(&mut scratch, key, value, wanted, visit),
-            Family::Log => change(key, value, wanted, visit),
+        let should_continue = match family {
+            Family::Kv => version(key, value, filter, visit),
+            Family::Tip => live(&mut scratch, key, value, filter, visit),
+            Family::Log => change(key, value, filter, visit),
             Family::Meta => Ok(visit(Item::Meta { name: key, value })),
         };
-        let goes_on = goes_on.unwrap_or_else(|error| visit(Item::Damaged { key, value, error }));
-        if goes_on { Step::Next } else { Step::Stop }
+        let should_continue =
+            should_continue.unwrap_or_else(|error| visit(Item::Corrupt { key, value, error }));
+        if should_continue {
+            Step::Next
+        } else {
+            Step::Stop
+        }
     })
 }
 
 fn version(
     key: &[u8],
     value: &[u8],
-    wanted: &Wanted<'_>,
+    filter: &Filter<'_>,
     visit: &mut dyn FnMut(Item<'_>) -> bool,
 ) -> Result<bool, StoreError> {
-    let place = schema::split_kv_key(key)?;
-    let user_key = schema::unescape(place.escaped)?;
+    let parsed = schema::split_kv_key(key)?;
+    let user_key = schema::unescape(parsed.escaped)?;
     let (op, sub, record) = schema::kv_value(value)?;
-    if record.key() != user_key || record.mod_revision() != place.mod_revision {
-        return Err(StoreError::damaged(format!(
+    if record.key() != user_key || record.mod_revision() != parsed.mod_revision {
+        return Err(StoreError::corrupt(format!(
             "the version of another key or revision: \"{}\" at {}",
             record.key().escape_ascii(),
             record.mod_revision()
         )));
     }
-    Ok(place.mod_revision < wanted.from_revision
+    Ok(parsed.mod_revision < filter.from_revision
         || visit(Item::Version {
             op,
             sub,
-            superseded: place.superseded.is_some(),
+            superseded: parsed.superseded.is_some(),
             fields: record.fields(),
         }))
 }
@@ -164,34 +169,34 @@ fn live(
     scratch: &mut Vec<u8>,
     key: &[u8],
     value: &[u8],
-    wanted: &Wanted<'_>,
+    filter: &Filter<'_>,
     visit: &mut dyn FnMut(Item<'_>) -> bool,
 ) -> Result<bool, StoreError> {
-    let tags = schema::tip(scratch, key, value)?.tags();
+    let meta = schema::decode_index_entry(scratch, key, value)?.meta();
     let fields = Fields {
         key,
-        create_revision: tags.create_revision,
-        mod_revision: tags.mod_revision,
-        version: tags.version,
+        create_revision: meta.create_revision,
+        mod_revision: meta.mod_revision,
+        version: meta.version,
         value: b"",
-        lease: tags.lease,
+        lease: meta.lease,
     };
-    Ok(tags.mod_revision < wanted.from_revision
+    Ok(meta.mod_revision < filter.from_revision
         || visit(Item::Live {
             fields,
-            value_len: tags.value_len,
+            value_len: meta.value_len,
         }))
 }
 
 fn change(
     key: &[u8],
     value: &[u8],
-    wanted: &Wanted<'_>,
+    filter: &Filter<'_>,
     visit: &mut dyn FnMut(Item<'_>) -> bool,
 ) -> Result<bool, StoreError> {
     let (revision, sub) = schema::log_key(key)?;
     let (op, user_key) = schema::log_value(value)?;
-    Ok(!user_key.starts_with(wanted.prefix)
+    Ok(!user_key.starts_with(filter.prefix)
         || visit(Item::Change {
             revision,
             sub,

@@ -1,9 +1,9 @@
-//! Exports the state as etcd keeps it: the file that etcd would have after a compaction at our compacted revision.
+//! Exports the state as the file that etcd would have after a compaction at our compacted revision.
 //!
-//! At or below the compacted revision each key has only its newest version, and none if that is an earlier deletion;
-//! above it, all. Our versions stand in the order of their keys, etcd's in the order of their revisions: they are
-//! sorted with bounded memory, the rest in a file. Nothing is locked: one scan of the engine sees one state, whatever
-//! is written or compacted meanwhile.
+//! At or below the compacted revision each key keeps only its latest version, or none if that is an earlier deletion;
+//! above it, all versions. We store versions by key and etcd by revision, so they go through an external sort with
+//! bounded memory. Nothing is locked: one engine scan sees one consistent state, despite concurrent writes and
+//! compactions.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -23,18 +23,18 @@ use super::{
 };
 use crate::auth::Auth;
 use crate::cluster::alarms::Alarms;
-use crate::engine::{Family, StateEngine, Step};
+use crate::engine::{StateEngine, Step};
 use crate::mvcc::reader::{Reader, View};
 use crate::schema;
-use crate::schema::Op;
+use crate::schema::{Family, Op};
 use crate::types::entry::LogId;
 use crate::types::error::StoreError;
 use crate::types::record::{Fields, Record};
 
-/// How many versions are handled between two calls of [`GoOn`]: tens of MiB at most.
-const ASK_EVERY: u64 = 32;
+/// The number of versions between two calls of [`CancelCheck`]: tens of MiB at most.
+const CANCEL_CHECK_INTERVAL: u64 = 32;
 
-/// What the store does not know about the cluster, and how much memory to use.
+/// Cluster information that the state does not hold, and the memory limit.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The storage version to claim.
@@ -43,7 +43,7 @@ pub struct Options {
     pub cluster_version: String,
     /// The members: ids and etcd's JSON of their attributes.
     pub members: Vec<(u64, String)>,
-    /// The members that do not vote.
+    /// The ids of the learners.
     pub learners: Vec<u64>,
     /// The ids of removed members.
     pub removed: Vec<u64>,
@@ -51,18 +51,18 @@ pub struct Options {
     pub sort_bytes: usize,
 }
 
-/// What was exported.
+/// Statistics of an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Exported {
-    /// Bytes of the file.
+pub struct ExportStats {
+    /// The file size in bytes.
     pub size: u64,
-    /// The newest revision in it.
+    /// The latest revision in it.
     pub revision: i64,
-    /// Versions in it.
+    /// The number of versions.
     pub versions: u64,
 }
 
-/// Why nothing was exported.
+/// The reason that an export failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ExportError {
     /// The state cannot be read.
@@ -74,27 +74,26 @@ pub enum ExportError {
     /// The temporary file cannot be used.
     #[error("cannot use a temporary file: {0}")]
     Temporary(#[from] io::Error),
-    /// The caller no longer wants the export, or may not have it; the text says why.
+    /// The caller cancelled the export, for the given reason.
     #[error("{0}")]
-    Stopped(String),
+    Cancelled(String),
 }
 
-/// Asked from time to time: an answer of `Err` ends the work.
-pub type GoOn<'a> = dyn FnMut() -> Result<(), String> + 'a;
+/// Called periodically; returning `Err` cancels the export.
+pub type CancelCheck<'a> = dyn FnMut() -> Result<(), String> + 'a;
 
-/// Writes the newest state into `out`. Both `out` and `temporary` must be empty. This may take long: do not call it on
-/// a thread that others wait for.
+/// Writes the latest state to `out`. Both `out` and `temporary` must be empty. May block for a long time.
 pub fn export<W: Write + Seek>(
     reader: &Reader,
     out: W,
     temporary: &File,
     options: &Options,
-    go_on: &mut GoOn<'_>,
-) -> Result<(W, Exported), ExportError> {
+    check_cancelled: &mut CancelCheck<'_>,
+) -> Result<(W, ExportStats), ExportError> {
     let (state, sorter) = loop {
-        let state = State::of(&reader.view());
+        let state = State::from_view(&reader.view());
         let sorter = Sorter::new(temporary, options.sort_bytes);
-        if let Some(sorter) = gather(reader, &state, sorter, go_on)? {
+        if let Some(sorter) = collect_versions(reader, &state, sorter, check_cancelled)? {
             break (state, sorter);
         }
     };
@@ -102,17 +101,17 @@ pub fn export<W: Write + Seek>(
     for bucket in BUCKETS.into_iter().filter(|&bucket| bucket != KEY) {
         writer.begin_bucket(bucket.as_bytes())?;
         if bucket == LEASE {
-            put_kept(&*state.engine, bucket, &mut writer, go_on)?;
+            put_verbatim(&*state.engine, bucket, &mut writer, check_cancelled)?;
         }
-        for (key, value) in own_items(&state, options, bucket) {
+        for (key, value) in generated_items(&state, options, bucket) {
             writer.put(&key, &value)?;
         }
     }
     writer.begin_bucket(KEY.as_bytes())?;
     let (mut versions, mut key) = (0_u64, Vec::new());
     sorter.finish::<ExportError>(|version| {
-        if versions.is_multiple_of(ASK_EVERY) {
-            go_on().map_err(ExportError::Stopped)?;
+        if versions.is_multiple_of(CANCEL_CHECK_INTERVAL) {
+            check_cancelled().map_err(ExportError::Cancelled)?;
         }
         versions += 1;
         key.clear();
@@ -120,7 +119,7 @@ pub fn export<W: Write + Seek>(
         Ok(writer.put(&key, version.encoded)?)
     })?;
     let (out, size) = writer.finish()?;
-    let exported = Exported {
+    let exported = ExportStats {
         size,
         revision: state.revision,
         versions,
@@ -135,12 +134,12 @@ struct State {
     applied: Option<LogId>,
     alarms: Arc<Alarms>,
     auth: Arc<Auth>,
-    /// The engine of the view: the machine may switch to another database meanwhile.
+    /// The engine of the view: the state machine may switch to another database meanwhile.
     engine: Arc<dyn StateEngine>,
 }
 
 impl State {
-    fn of(view: &View) -> Self {
+    fn from_view(view: &View) -> Self {
         Self {
             revision: view.revision,
             compact_revision: view.compact_revision,
@@ -152,61 +151,61 @@ impl State {
     }
 }
 
-/// Gathers the versions of a state. None if a compaction came before the scan began: some versions may be missing then,
-/// and a newer state is needed. Once the scan runs, it sees all that it needs.
-fn gather<'f>(
+/// Collects the versions of a state. Returns `None` if a compaction happened before the scan started: versions may then
+/// be missing, and the caller must retry with a newer state. A running scan sees all that it needs.
+fn collect_versions<'f>(
     reader: &Reader,
     state: &State,
     mut sorter: Sorter<'f>,
-    go_on: &mut GoOn<'_>,
+    check_cancelled: &mut CancelCheck<'_>,
 ) -> Result<Option<Sorter<'f>>, ExportError> {
-    let mut chosen = Chosen {
+    let mut filter = VersionFilter {
         revision: state.revision,
         compacted: state.compact_revision,
         key: Vec::new(),
-        is_settled: false,
+        is_key_done: false,
     };
-    let (mut visited, mut is_late, mut fault) = (0_u64, false, None);
+    let (mut visited, mut is_stale, mut failure) = (0_u64, false, None);
     state
         .engine
         .scan_once(Family::Kv, &[], None, &mut |key, value, _| {
-            is_late = visited == 0 && reader.view().compact_revision != state.compact_revision;
-            if is_late {
+            is_stale = visited == 0 && reader.view().compact_revision != state.compact_revision;
+            if is_stale {
                 return Step::Stop;
             }
             let mut step = || {
-                if visited.is_multiple_of(ASK_EVERY) {
-                    go_on().map_err(ExportError::Stopped)?;
+                if visited.is_multiple_of(CANCEL_CHECK_INTERVAL) {
+                    check_cancelled().map_err(ExportError::Cancelled)?;
                 }
-                chosen.visit(key, value, &mut sorter)
+                filter.visit(key, value, &mut sorter)
             };
             let done = step();
             visited += 1;
             match done {
                 Ok(()) => Step::Next,
                 Err(error) => {
-                    fault = Some(error);
+                    failure = Some(error);
                     Step::Stop
                 }
             }
         })?;
-    match fault {
-        Some(fault) => Err(fault),
-        None => Ok((!is_late).then_some(sorter)),
+    match failure {
+        Some(failure) => Err(failure),
+        None => Ok((!is_stale).then_some(sorter)),
     }
 }
 
-/// Chooses the versions that etcd would have, while they pass by: key by key, the newest first.
-struct Chosen {
+/// Selects the versions that etcd would have from a stream ordered by key, latest version first.
+struct VersionFilter {
     revision: i64,
     compacted: i64,
     /// The escaped key that is being visited.
     key: Vec<u8>,
-    /// The key's version in force at the compacted revision was visited: all older ones are compacted.
-    is_settled: bool,
+    /// The key's version in effect at the compacted revision was visited: all older ones are compacted.
+    is_key_done: bool,
 }
 
-impl Chosen {
+impl VersionFilter {
     fn visit(
         &mut self,
         key: &[u8],
@@ -217,15 +216,15 @@ impl Chosen {
         if found.escaped != self.key {
             self.key.clear();
             self.key.extend_from_slice(found.escaped);
-            self.is_settled = false;
+            self.is_key_done = false;
         }
         let revision = found.mod_revision;
-        if revision > self.revision || self.is_settled {
+        if revision > self.revision || self.is_key_done {
             return Ok(());
         }
         let (op, sub, record) = schema::kv_value(value)?;
         if revision <= self.compacted {
-            self.is_settled = true;
+            self.is_key_done = true;
             if op == Op::Delete && revision < self.compacted {
                 return Ok(());
             }
@@ -239,11 +238,11 @@ impl Chosen {
         match op {
             Op::Put => sorter.push(version(record.encoded()))?,
             Op::Delete => {
-                let key_alone = Record::new(&Fields {
+                let key_only = Record::new(&Fields {
                     key: record.key(),
                     ..Fields::default()
                 });
-                sorter.push(version(key_alone.encoded()))?;
+                sorter.push(version(key_only.encoded()))?;
             }
         }
         Ok(())
@@ -251,26 +250,27 @@ impl Chosen {
 }
 
 /// Exports a bucket as it was imported.
-fn put_kept<W: Write + Seek>(
+fn put_verbatim<W: Write + Seek>(
     engine: &dyn StateEngine,
     bucket: &str,
     writer: &mut Writer<W>,
-    go_on: &mut GoOn<'_>,
+    check_cancelled: &mut CancelCheck<'_>,
 ) -> Result<(), ExportError> {
-    let prefix = schema::kept_prefix(bucket);
+    let prefix = schema::bucket_prefix(bucket);
     let (mut visited, mut outcome) = (0_u64, Ok(()));
     engine.scan_once(Family::Meta, &prefix, None, &mut |key, value, _| {
         let Some(key) = key.strip_prefix(&*prefix) else {
             return Step::Stop;
         };
         let mut step = || {
-            if visited.is_multiple_of(ASK_EVERY) {
-                go_on().map_err(ExportError::Stopped)?;
+            if visited.is_multiple_of(CANCEL_CHECK_INTERVAL) {
+                check_cancelled().map_err(ExportError::Cancelled)?;
             }
             if bucket == LEASE {
-                // etcd's form has no generation, which means nothing in another log.
-                let mut lease = Lease::decode(value)
-                    .map_err(|_| StoreError::damaged("a lease in family meta cannot be read"))?;
+                // etcd's format has no generation, which would be meaningless in another log.
+                let mut lease = Lease::decode(value).map_err(|_| {
+                    StoreError::corrupt("a lease in column family meta cannot be read")
+                })?;
                 if std::mem::take(&mut lease.generation) != 0 {
                     return Ok(writer.put(key, &lease.encode_to_vec())?);
                 }
@@ -290,8 +290,8 @@ fn put_kept<W: Write + Seek>(
     outcome
 }
 
-/// The items of a bucket that is made from our own state, in their order.
-fn own_items(state: &State, options: &Options, bucket: &str) -> BTreeMap<Vec<u8>, Vec<u8>> {
+/// Returns the sorted items of a bucket that is generated from our own state.
+fn generated_items(state: &State, options: &Options, bucket: &str) -> BTreeMap<Vec<u8>, Vec<u8>> {
     let mut items = BTreeMap::new();
     let mut put = |key: &str, value: &[u8]| {
         items.insert(key.as_bytes().to_vec(), value.to_vec());
@@ -339,11 +339,11 @@ fn own_items(state: &State, options: &Options, bucket: &str) -> BTreeMap<Vec<u8>
                 items.insert(AlarmMember::encode_to_vec(&alarm), Vec::new());
             }
         }
-        // All three from one view: read one after the other, they might not fit together.
+        // All three come from one view, so that they are consistent.
         "auth" | "authRoles" | "authUsers" => {
             for item in state.auth.items() {
-                let (its_bucket, key) = item.name();
-                if its_bucket == bucket {
+                let (item_bucket, key) = item.name();
+                if item_bucket == bucket {
                     items.insert(key.to_vec(), item.value());
                 }
             }

@@ -1,7 +1,7 @@
-//! Imports a database of etcd into an empty engine: every version, the revisions and the compacted revision.
+//! Imports an etcd database into an empty engine: every version, the current revision and the compacted revision.
 //!
-//! Versions come in the order of their revisions and are written in that order, a few MiB at a time: memory does not
-//! grow with the database. The last batch names the state; until then the engine opens as an empty database.
+//! Versions are read and written in revision order, a few MiB at a time, so memory does not grow with the database. The
+//! last batch writes the snapshot metadata; until then the engine opens as an empty database.
 
 use std::collections::HashSet;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -12,64 +12,64 @@ use holdfast_proto::etcd::mvccpb::KeyValue;
 use prost::Message as _;
 
 use super::bolt::BoltError;
-use super::bolt::read::{Bucket, Database, Seen};
+use super::bolt::read::{Bucket, Database, VisitedPages};
 use super::{
-    FINISHED_COMPACTION, KEPT, KEY, MAX_REVISION, META, SCHEDULED_COMPACTION, revision,
+    FINISHED_COMPACTION, KEY, MAX_REVISION, META, SCHEDULED_COMPACTION, VERBATIM_BUCKETS, revision,
     storage_version, value_of,
 };
 use crate::auth::Auth;
 use crate::cluster::members::Members;
-use crate::engine::{Batch, Family, StateEngine, Step};
+use crate::engine::{Batch, StateEngine, Step};
 use crate::schema;
-use crate::schema::Op;
-use crate::snapshot::StoredMembership;
+use crate::schema::{Family, Op};
 use crate::types::entry::LogId;
 use crate::types::error::StoreError;
 use crate::types::feature_level;
-use crate::types::record::{Fields, Record, Tags};
+use crate::types::record::{Fields, Record, VersionMeta};
+use crate::types::snapshot_meta::StoredMembership;
 
 /// A batch is written when it has this many bytes.
-const BATCH_BYTES: usize = 4 << 20;
+const MAX_BATCH_BYTES: usize = 4 << 20;
 
-/// What a database says about itself, before anything is imported.
+/// The metadata of an etcd database, read before the import.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Summary {
-    /// The storage version; none before etcd 3.6.
+    /// The storage version; `None` before etcd 3.6.
     pub storage_version: Option<String>,
-    /// Whether users and roles are enforced.
+    /// Whether authentication is enabled.
     pub is_auth_enabled: bool,
-    /// The alarms that are on.
+    /// The alarms that are active.
     pub alarms: Vec<AlarmMember>,
 }
 
-/// What was imported.
+/// Statistics of an import.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Imported {
-    /// The newest revision.
+pub struct ImportStats {
+    /// The latest revision.
     pub revision: i64,
     /// The compacted revision; -1 if there is none.
     pub compact_revision: i64,
-    /// Versions of keys.
+    /// The number of versions.
     pub versions: u64,
     /// Bytes of these versions.
     pub bytes: u64,
 }
 
-/// How the imported state begins: its place in the raft log, and its members.
+/// The Raft log position and members that the imported state starts with.
 #[derive(Clone, Debug)]
-pub struct Beginning {
-    /// The position in the raft log that counts as applied.
+pub struct InitialState {
+    /// The position in the Raft log that counts as applied.
     pub applied: LogId,
     /// The membership at that position.
     pub membership: StoredMembership,
     /// The same members with their names and addresses.
     pub members: Vec<Member>,
-    /// Added to the newest revision. Everything up to there is marked as compacted, so that watchers and caches of a
+    /// Added to the latest revision. Everything up to there is marked as compacted, so that watchers and caches of a
     /// later state notice.
     pub bump_revision: Option<i64>,
 }
 
-/// Why a database was not imported.
+/// The reason that an import failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ImportError {
     /// The file cannot be read.
@@ -78,18 +78,20 @@ pub enum ImportError {
     /// The engine cannot be written.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// Something in the file is not as etcd writes it.
-    #[error("the file has content that etcd never writes: {0}")]
-    Foreign(String),
+    /// The file contains data that etcd never writes.
+    #[error("the file is not a valid etcd database: {0}")]
+    InvalidContent(String),
 }
 
-/// Looks at the small buckets.
+/// Reads the metadata from the small buckets.
 pub fn inspect(database: &Database<'_>) -> Result<Summary, ImportError> {
     let mut alarms = Vec::new();
-    each(database, "alarm", &mut database.seen(), &mut |key, _| {
+    for_each_item(database, "alarm", &mut database.visited(), &mut |key, _| {
         let alarm = AlarmMember::decode(key);
         alarms.push(
-            alarm.map_err(|_| ImportError::Foreign("an alarm that cannot be read".to_owned()))?,
+            alarm.map_err(|_| {
+                ImportError::InvalidContent("an alarm that cannot be read".to_owned())
+            })?,
         );
         Ok(())
     })?;
@@ -103,7 +105,7 @@ pub fn inspect(database: &Database<'_>) -> Result<Summary, ImportError> {
             "there is no bucket \"key\" (there are: {})",
             names.join(", ")
         );
-        return Err(ImportError::Foreign(text));
+        return Err(ImportError::InvalidContent(text));
     }
     Ok(Summary {
         storage_version: storage_version(database)?,
@@ -112,10 +114,10 @@ pub fn inspect(database: &Database<'_>) -> Result<Summary, ImportError> {
     })
 }
 
-/// Whether any version of any key begins with a prefix.
+/// Returns whether any version of any key starts with a prefix.
 pub fn has_prefix(database: &Database<'_>, prefix: &[u8]) -> Result<bool, ImportError> {
     let mut is_found = false;
-    each(database, KEY, &mut database.seen(), &mut |_, value| {
+    for_each_item(database, KEY, &mut database.visited(), &mut |_, value| {
         // The import reports a version that cannot be decoded.
         is_found = is_found
             || KeyValue::decode(value).is_ok_and(|version| version.key.starts_with(prefix));
@@ -124,47 +126,49 @@ pub fn has_prefix(database: &Database<'_>, prefix: &[u8]) -> Result<bool, Import
     Ok(is_found)
 }
 
-/// Imports everything and makes it durable. Calls `progress` from time to time with what was imported so far.
+/// Imports everything and makes it durable. Calls `progress` periodically with the statistics so far.
 pub fn import(
     database: &Database<'_>,
     engine: &dyn StateEngine,
-    beginning: &Beginning,
-    progress: &mut dyn FnMut(&Imported),
-) -> Result<Imported, ImportError> {
+    initial_state: &InitialState,
+    progress: &mut dyn FnMut(&ImportStats),
+) -> Result<ImportStats, ImportError> {
     let compaction = |name| -> Result<Option<i64>, ImportError> {
         let Some(stored) = value_of(database, META, name)? else {
             return Ok(None);
         };
         match revision(&stored) {
             Some((main, _, false)) => Ok(Some(main)),
-            _ => Err(ImportError::Foreign(format!("{name} is not a revision"))),
+            _ => Err(ImportError::InvalidContent(format!(
+                "{name} is not a revision"
+            ))),
         }
     };
     let finished = compaction(FINISHED_COMPACTION)?.unwrap_or(-1);
-    // A compaction that was running when the file was made is completed here.
+    // Finish a compaction that was still running when the file was written.
     let compacted = compaction(SCHEDULED_COMPACTION)?
         .unwrap_or(-1)
         .max(finished);
     let mut import = Import {
         engine,
         compacted,
-        imported: Imported::default(),
+        imported: ImportStats::default(),
         batch: Batch::default(),
         last: (-1, 0),
         keys_of_revision: HashSet::new(),
     };
-    let mut seen = database.seen();
-    each(database, KEY, &mut seen, &mut |key, value| {
+    let mut visited = database.visited();
+    for_each_item(database, KEY, &mut visited, &mut |key, value| {
         import.version(key, value)?;
         if import.write_if_large()? {
             progress(&import.imported);
         }
         Ok(())
     })?;
-    for name in KEPT {
-        each(database, name, &mut seen, &mut |key, value| {
+    for name in VERBATIM_BUCKETS {
+        for_each_item(database, name, &mut visited, &mut |key, value| {
             let put = |out: &mut Vec<u8>| {
-                out.extend_from_slice(&schema::kept_prefix(name));
+                out.extend_from_slice(&schema::bucket_prefix(name));
                 out.extend_from_slice(key);
             };
             import
@@ -177,8 +181,8 @@ pub fn import(
     import.write()?;
     // Users and roles that cannot be read would keep the node from starting.
     let auth = Auth::read(engine, feature_level::USERS)?;
-    // Who must log in must be able to, even before all members have been heard of.
-    let level = if auth.is_enabled() {
+    // With authentication enabled, clients must be able to log in even before all members have reported their level.
+    let feature_level = if auth.is_enabled() {
         feature_level::USERS
     } else {
         feature_level::OLDEST
@@ -188,20 +192,20 @@ pub fn import(
     } = &mut import;
     imported.revision = imported.revision.max(compacted).max(1);
     imported.compact_revision = compacted;
-    if let Some(bump) = beginning.bump_revision {
+    if let Some(bump) = initial_state.bump_revision {
         let bumped = imported
             .revision
             .checked_add(bump)
             .filter(|&bumped| bumped < MAX_REVISION);
         imported.revision = bumped.ok_or_else(|| {
-            ImportError::Foreign(format!(
+            ImportError::InvalidContent(format!(
                 "revision {} cannot be raised by {bump}",
                 imported.revision
             ))
         })?;
         imported.compact_revision = imported.revision;
     }
-    let Imported {
+    let ImportStats {
         revision,
         compact_revision,
         ..
@@ -212,9 +216,9 @@ pub fn import(
     batch.put(
         Family::Meta,
         |out| out.extend_from_slice(schema::META_FORMAT),
-        |out| schema::put_level(out, level),
+        |out| schema::put_feature_level(out, feature_level),
     );
-    let membership = &beginning.membership;
+    let membership = &initial_state.membership;
     let encoded = membership.membership.encode();
     batch.put(
         Family::Meta,
@@ -223,7 +227,7 @@ pub fn import(
             let membership = (membership.log_id, &*encoded);
             schema::put_state(
                 out,
-                beginning.applied,
+                initial_state.applied,
                 membership,
                 revision,
                 compact_revision,
@@ -233,7 +237,7 @@ pub fn import(
     );
     let mut members = Members::default();
     let bootstrap = Bootstrap {
-        members: beginning.members.clone(),
+        members: initial_state.members.clone(),
     };
     if members.change(&Change::Bootstrap(bootstrap)) == Ok(true) {
         batch.put(
@@ -250,32 +254,33 @@ pub fn import(
 struct Import<'a> {
     engine: &'a dyn StateEngine,
     compacted: i64,
-    imported: Imported,
+    imported: ImportStats,
     batch: Batch,
     /// Revision and sub-revision of the last version.
     last: (i64, u32),
-    /// Digests of the keys that the last revision has written so far. If a digest comes twice, the engine is asked
-    /// whether the key really does.
+    /// Hashes of the keys that the last revision has written so far. If a hash repeats, an engine lookup checks whether
+    /// the key does.
     keys_of_revision: HashSet<u64>,
 }
 
 impl Import<'_> {
     fn version(&mut self, stored_key: &[u8], stored: &[u8]) -> Result<(), ImportError> {
-        let place = || stored_key.escape_ascii().to_string();
-        let foreign =
-            |what: &str| ImportError::Foreign(format!("the version at {} {what}", place()));
+        let location = || stored_key.escape_ascii().to_string();
+        let invalid = |reason: &str| {
+            ImportError::InvalidContent(format!("the version at {} {reason}", location()))
+        };
         let (main, sub, is_deletion) =
-            revision(stored_key).ok_or_else(|| foreign("has no revision"))?;
-        let sub = u32::try_from(sub).map_err(|_| foreign("has a sub-revision that is too high"))?;
-        let version = KeyValue::decode(stored).map_err(|_| foreign("cannot be decoded"))?;
-        // etcd never writes two keys that differ only in their mark.
+            revision(stored_key).ok_or_else(|| invalid("has no revision"))?;
+        let sub = u32::try_from(sub).map_err(|_| invalid("has a sub-revision that is too high"))?;
+        let version = KeyValue::decode(stored).map_err(|_| invalid("cannot be decoded"))?;
+        // etcd never writes two keys that differ only in the tombstone mark.
         if (main, sub) <= self.last {
-            return Err(foreign("has the same revision as another one"));
+            return Err(invalid("has the same revision as another one"));
         }
         let is_next_revision = main != self.last.0;
         self.last = (main, sub);
         self.imported.revision = main;
-        // etcdutl marks a raised revision by a version without a key.
+        // etcdutl marks a bumped revision with a version that has no key.
         if version.key.is_empty() {
             return Ok(());
         }
@@ -295,7 +300,7 @@ impl Import<'_> {
                 || version.version < 1
                 || !(1..=main).contains(&version.create_revision)
             {
-                return Err(foreign("contradicts itself"));
+                return Err(invalid("has inconsistent fields"));
             }
             Record::new(&Fields {
                 key: &version.key,
@@ -313,7 +318,7 @@ impl Import<'_> {
             |out| schema::put_kv_key(out, key, main),
             |out| schema::put_kv_value(out, op, sub, &record),
         );
-        // Watchers can still ask for the changes from the compacted revision on.
+        // Watchers can still request the changes from the compacted revision on.
         if main >= self.compacted {
             batch.put(
                 Family::Log,
@@ -324,7 +329,7 @@ impl Import<'_> {
         if is_deletion {
             batch.delete(Family::Tip, |out| out.extend_from_slice(key));
         } else {
-            let tags = Tags {
+            let meta = VersionMeta {
                 create_revision: version.create_revision,
                 mod_revision: main,
                 version: version.version,
@@ -334,7 +339,7 @@ impl Import<'_> {
             batch.put(
                 Family::Tip,
                 |out| out.extend_from_slice(key),
-                |out| schema::put_tip_value(out, &tags),
+                |out| schema::put_index_entry(out, &meta),
             );
         }
         self.imported.versions += 1;
@@ -342,7 +347,7 @@ impl Import<'_> {
         Ok(())
     }
 
-    /// If this revision has written `key` before, stores that version again, under the name of a superseded one.
+    /// If this revision has already written `key`, stores that version again under a superseded key.
     fn supersede(&mut self, key: &[u8], revision: i64) -> Result<(), ImportError> {
         self.write()?;
         let (mut plain, mut stored) = (Vec::new(), Vec::new());
@@ -363,7 +368,7 @@ impl Import<'_> {
 
     /// Writes the batch if it is large; returns whether it was.
     fn write_if_large(&mut self) -> Result<bool, StoreError> {
-        let is_large = self.batch.bytes() >= BATCH_BYTES;
+        let is_large = self.batch.bytes() >= MAX_BATCH_BYTES;
         if is_large {
             self.write()?;
         }
@@ -383,25 +388,25 @@ impl Import<'_> {
 type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> Result<(), ImportError> + 'a;
 
 /// Visits the items of a bucket; a missing bucket has none.
-fn each(
+fn for_each_item(
     database: &Database<'_>,
     name: &str,
-    seen: &mut Seen,
+    visited: &mut VisitedPages,
     visit: &mut Visit<'_>,
 ) -> Result<(), ImportError> {
     let bucket: Option<Bucket<'_>> = database.bucket(name.as_bytes())?;
     let Some(bucket) = bucket else {
         return Ok(());
     };
-    let mut items = bucket.items(seen);
+    let mut items = bucket.items(visited);
     while let Some(item) = items.next()? {
         visit(item.key, item.value)?;
     }
     Ok(())
 }
 
-/// Removes the versions and the changes that a compaction at `compacted` gives up. At or below that revision a key
-/// keeps only its newest version, and not even that if it is an earlier deletion.
+/// Removes the versions and changes that a compaction at `compacted` discards. At or below that revision a key keeps
+/// only its latest version, or none if that is an earlier deletion.
 fn prune(engine: &dyn StateEngine, compacted: i64) -> Result<(), StoreError> {
     let mut batch = Batch::default();
     batch.delete_range(
@@ -409,11 +414,11 @@ fn prune(engine: &dyn StateEngine, compacted: i64) -> Result<(), StoreError> {
         |_| {},
         |out| out.extend_from_slice(&schema::log_bound(compacted)),
     );
-    let (mut from, mut current, mut is_settled) = (Vec::new(), Vec::new(), false);
+    let (mut from, mut current, mut is_key_done) = (Vec::new(), Vec::new(), false);
     loop {
-        let (mut fault, mut next, mut gone_changes) = (None, None, Vec::new());
+        let (mut failure, mut next, mut pruned_changes) = (None, None, Vec::new());
         engine.scan(Family::Kv, &from, None, &mut |key, value, _| {
-            if batch.bytes() >= BATCH_BYTES {
+            if batch.bytes() >= MAX_BATCH_BYTES {
                 next = Some(key.to_vec());
                 return Step::Stop;
             }
@@ -422,35 +427,35 @@ fn prune(engine: &dyn StateEngine, compacted: i64) -> Result<(), StoreError> {
                 if found.escaped != current {
                     current.clear();
                     current.extend_from_slice(found.escaped);
-                    is_settled = false;
+                    is_key_done = false;
                 }
                 if found.mod_revision > compacted {
                     return Ok(false);
                 }
-                let is_newest = !std::mem::replace(&mut is_settled, true);
+                let is_latest = !std::mem::replace(&mut is_key_done, true);
                 let (op, sub, _) = schema::kv_value(value)?;
-                let is_gone = !is_newest || (op == Op::Delete && found.mod_revision < compacted);
-                if is_gone && found.mod_revision == compacted {
-                    gone_changes.push(sub);
+                let is_pruned = !is_latest || (op == Op::Delete && found.mod_revision < compacted);
+                if is_pruned && found.mod_revision == compacted {
+                    pruned_changes.push(sub);
                 }
-                Ok(is_gone)
+                Ok(is_pruned)
             };
-            let is_gone = match step() {
-                Ok(is_gone) => is_gone,
+            let is_pruned = match step() {
+                Ok(is_pruned) => is_pruned,
                 Err(error) => {
-                    fault = Some(error);
+                    failure = Some(error);
                     return Step::Stop;
                 }
             };
-            if is_gone {
+            if is_pruned {
                 batch.delete(Family::Kv, |out| out.extend_from_slice(key));
             }
             Step::Next
         })?;
-        if let Some(fault) = fault {
-            return Err(fault);
+        if let Some(failure) = failure {
+            return Err(failure);
         }
-        for sub in gone_changes {
+        for sub in pruned_changes {
             batch.delete(Family::Log, |out| schema::put_log_key(out, compacted, sub));
         }
         engine.write(&batch)?;

@@ -1,4 +1,4 @@
-//! etcd's state as etcd keeps it: what its buckets hold, for import and export.
+//! Import and export of etcd snapshot files. Their buckets are:
 //!
 //! | bucket | key | value |
 //! | --- | --- | --- |
@@ -6,7 +6,7 @@
 //! | `meta` | `consistent_index`, `term` | 8 bytes BE: the last entry applied |
 //! | `meta` | `scheduledCompactRev`, `finishedCompactRev` | a revision as in `key` |
 //! | `meta` | `confState`, `storageVersion` | JSON; text, since 3.6 |
-//! | `lease` | see [`KEPT`] | |
+//! | `lease` | see [`VERBATIM_BUCKETS`] | |
 //! | `auth` | `authEnabled`, `authRevision` | 1 or 0; 8 bytes BE |
 //! | `authUsers`, `authRoles` | a name | `authpb.User`, `authpb.Role` |
 //! | `alarm` | `AlarmMember` | nothing |
@@ -38,8 +38,8 @@ const BUCKETS: [&str; 10] = [
 const KEY: &str = "key";
 const META: &str = "meta";
 
-/// Buckets whose items stand in our database as they are in etcd's.
-pub const KEPT: [&str; 4] = ["auth", "authRoles", "authUsers", LEASE];
+/// Buckets whose items are stored verbatim in our database.
+pub const VERBATIM_BUCKETS: [&str; 4] = ["auth", "authRoles", "authUsers", LEASE];
 const LEASE: &str = "lease";
 
 const CONSISTENT_INDEX: &str = "consistent_index";
@@ -49,7 +49,7 @@ const STORAGE_VERSION: &str = "storageVersion";
 const SCHEDULED_COMPACTION: &str = "scheduledCompactRev";
 const FINISHED_COMPACTION: &str = "finishedCompactRev";
 
-/// A revision that no cluster reaches. A file that names a higher one is damaged, and would leave no room for new ones.
+/// A revision that no cluster reaches. A file with a higher one is corrupt, and further revisions could overflow.
 const MAX_REVISION: i64 = 1 << 62;
 
 /// Appends a key of the bucket `key`.
@@ -78,7 +78,7 @@ fn revision(stored: &[u8]) -> Option<(i64, u64, bool)> {
         .then_some((main, u64::try_from(sub).ok()?, is_deletion))
 }
 
-/// A value of a small bucket.
+/// Looks up a value in a small bucket.
 fn value_of(
     database: &Database<'_>,
     bucket: &str,
@@ -87,8 +87,8 @@ fn value_of(
     let Some(bucket) = database.bucket(bucket.as_bytes())? else {
         return Ok(None);
     };
-    let mut seen = database.seen();
-    let mut items = bucket.items(&mut seen);
+    let mut visited = database.visited();
+    let mut items = bucket.items(&mut visited);
     while let Some(item) = items.next()? {
         if item.key == key.as_bytes() {
             return Ok(Some(item.value.to_vec()));
@@ -97,7 +97,7 @@ fn value_of(
     Ok(None)
 }
 
-/// The version of etcd whose storage this is; none before 3.6.
+/// Reads etcd's storage version; `None` before 3.6.
 fn storage_version(database: &Database<'_>) -> Result<Option<String>, BoltError> {
     let stored = value_of(database, META, STORAGE_VERSION)?;
     Ok(stored

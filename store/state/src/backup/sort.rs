@@ -1,5 +1,4 @@
-//! Sorting versions by revision with bounded memory: full buffers go to a temporary file as sorted runs, which are
-//! merged.
+//! External merge sort of versions by revision: full buffers spill to a temporary file as sorted runs.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -7,10 +6,10 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
 
-/// Revision, sub-revision, flag and length before the bytes of a version in a run.
-const HEAD: usize = 8 + 4 + 1 + 4;
+/// Size of a version's header in a run: revision, sub-revision, flag and length.
+const HEADER_BYTES: usize = 8 + 4 + 1 + 4;
 
-/// A version: its place in history, and what is stored of it.
+/// A version with its revision and encoded bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Version<'a> {
     pub(super) revision: i64,
@@ -19,17 +18,17 @@ pub(super) struct Version<'a> {
     pub(super) encoded: &'a [u8],
 }
 
-/// Takes versions in any order.
+/// Accepts versions in any order.
 pub(super) struct Sorter<'f> {
     file: &'f File,
     limit: usize,
     bytes: Vec<u8>,
-    places: Vec<Place>,
+    slots: Vec<Slot>,
     runs: Vec<Run<'f>>,
     end: u64,
 }
 
-struct Place {
+struct Slot {
     revision: i64,
     sub: u32,
     is_deletion: bool,
@@ -37,7 +36,7 @@ struct Place {
     len: u32,
 }
 
-/// A sorted part of the file, and the piece of it that is in memory.
+/// A sorted part of the file, with its read buffer.
 struct Run<'f> {
     file: &'f File,
     next: u64,
@@ -47,13 +46,13 @@ struct Run<'f> {
 }
 
 impl<'f> Sorter<'f> {
-    /// Uses `file`, which is empty, for what does not fit into `limit` bytes.
+    /// Creates a sorter that spills to the empty `file` whatever exceeds `limit` bytes.
     pub(super) fn new(file: &'f File, limit: usize) -> Self {
         Self {
             file,
             limit,
             bytes: Vec::new(),
-            places: Vec::new(),
+            slots: Vec::new(),
             runs: Vec::new(),
             end: 0,
         }
@@ -67,12 +66,12 @@ impl<'f> Sorter<'f> {
             encoded,
         } = version;
         let len = u32::try_from(encoded.len()).map_err(|_| io::ErrorKind::FileTooLarge)?;
-        if self.memory() + encoded.len() > self.limit && !self.places.is_empty() {
+        if self.memory() + encoded.len() > self.limit && !self.slots.is_empty() {
             self.spill()?;
         }
         let at = self.bytes.len();
         self.bytes.extend_from_slice(encoded);
-        self.places.push(Place {
+        self.slots.push(Slot {
             revision,
             sub,
             is_deletion,
@@ -83,24 +82,24 @@ impl<'f> Sorter<'f> {
     }
 
     fn memory(&self) -> usize {
-        self.bytes.len() + self.places.len() * size_of::<Place>()
+        self.bytes.len() + self.slots.len() * size_of::<Slot>()
     }
 
     fn sort(&mut self) {
-        self.places
-            .sort_unstable_by_key(|place| (place.revision, place.sub));
+        self.slots
+            .sort_unstable_by_key(|slot| (slot.revision, slot.sub));
     }
 
     fn spill(&mut self) -> io::Result<()> {
         self.sort();
         let from = self.end;
         let mut buffer = Vec::with_capacity(1 << 20);
-        for place in &self.places {
-            buffer.extend_from_slice(&place.revision.to_be_bytes());
-            buffer.extend_from_slice(&place.sub.to_be_bytes());
-            buffer.push(place.is_deletion.into());
-            buffer.extend_from_slice(&place.len.to_be_bytes());
-            buffer.extend_from_slice(&self.bytes[place.at..place.at + place.len as usize]);
+        for slot in &self.slots {
+            buffer.extend_from_slice(&slot.revision.to_be_bytes());
+            buffer.extend_from_slice(&slot.sub.to_be_bytes());
+            buffer.push(slot.is_deletion.into());
+            buffer.extend_from_slice(&slot.len.to_be_bytes());
+            buffer.extend_from_slice(&self.bytes[slot.at..slot.at + slot.len as usize]);
             if buffer.len() >= 1 << 20 {
                 self.file.write_all_at(&buffer, self.end)?;
                 self.end += buffer.len() as u64;
@@ -116,38 +115,38 @@ impl<'f> Sorter<'f> {
             buffer: Vec::new(),
             at: 0,
         });
-        self.places.clear();
+        self.slots.clear();
         self.bytes.clear();
         Ok(())
     }
 
-    /// Gives all versions back, sorted; ends early with the visitor's error.
+    /// Visits all versions in sorted order. Stops at the visitor's first error.
     pub(super) fn finish<E: From<io::Error>>(
         mut self,
         mut visit: impl FnMut(Version<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
         if self.runs.is_empty() {
             self.sort();
-            return self.places.iter().try_for_each(|place| {
+            return self.slots.iter().try_for_each(|slot| {
                 visit(Version {
-                    revision: place.revision,
-                    sub: place.sub,
-                    is_deletion: place.is_deletion,
-                    encoded: &self.bytes[place.at..place.at + place.len as usize],
+                    revision: slot.revision,
+                    sub: slot.sub,
+                    is_deletion: slot.is_deletion,
+                    encoded: &self.bytes[slot.at..slot.at + slot.len as usize],
                 })
             });
         }
         self.spill()?;
-        (self.bytes, self.places) = Default::default();
-        let share = (self.limit / self.runs.len()).clamp(4 << 10, 1 << 20);
+        (self.bytes, self.slots) = Default::default();
+        let buffer_bytes = (self.limit / self.runs.len()).clamp(4 << 10, 1 << 20);
         let mut heads = BinaryHeap::new();
-        for (place, run) in self.runs.iter_mut().enumerate() {
-            heads.extend(run.head(share)?.map(|head| Reverse((head, place))));
+        for (slot, run) in self.runs.iter_mut().enumerate() {
+            heads.extend(run.head(buffer_bytes)?.map(|head| Reverse((head, slot))));
         }
-        while let Some(Reverse((_, place))) = heads.pop() {
-            let run = &mut self.runs[place];
-            visit(run.take(share)?)?;
-            heads.extend(run.head(share)?.map(|head| Reverse((head, place))));
+        while let Some(Reverse((_, slot))) = heads.pop() {
+            let run = &mut self.runs[slot];
+            visit(run.take(buffer_bytes)?)?;
+            heads.extend(run.head(buffer_bytes)?.map(|head| Reverse((head, slot))));
         }
         Ok(())
     }
@@ -155,49 +154,52 @@ impl<'f> Sorter<'f> {
 
 impl Run<'_> {
     /// Revision and sub-revision of the next version, if there is one.
-    fn head(&mut self, share: usize) -> io::Result<Option<(u64, u32)>> {
+    fn head(&mut self, buffer_bytes: usize) -> io::Result<Option<(u64, u32)>> {
         if self.at == self.buffer.len() && self.next == self.end {
             return Ok(None);
         }
-        self.need(HEAD, share)?;
+        self.fill(HEADER_BYTES, buffer_bytes)?;
         Ok(Some((
             be64(&self.buffer[self.at..]),
             be32(&self.buffer[self.at + 8..]),
         )))
     }
 
-    fn take(&mut self, share: usize) -> io::Result<Version<'_>> {
-        self.need(HEAD, share)?;
+    fn take(&mut self, buffer_bytes: usize) -> io::Result<Version<'_>> {
+        self.fill(HEADER_BYTES, buffer_bytes)?;
         let len = be32(&self.buffer[self.at + 13..]) as usize;
-        self.need(HEAD + len, share)?;
+        self.fill(HEADER_BYTES + len, buffer_bytes)?;
         let head = &self.buffer[self.at..];
-        self.at += HEAD + len;
+        self.at += HEADER_BYTES + len;
         Ok(Version {
             revision: be64(head).cast_signed(),
             sub: be32(&head[8..]),
             is_deletion: head[12] != 0,
-            encoded: &head[HEAD..HEAD + len],
+            encoded: &head[HEADER_BYTES..HEADER_BYTES + len],
         })
     }
 
-    /// Makes sure that the next `bytes` bytes are in memory.
-    fn need(&mut self, bytes: usize, share: usize) -> io::Result<()> {
-        let have = self.buffer.len() - self.at;
-        if have >= bytes {
+    /// Buffers at least the next `bytes` bytes.
+    fn fill(&mut self, bytes: usize, buffer_bytes: usize) -> io::Result<()> {
+        let buffered = self.buffer.len() - self.at;
+        if buffered >= bytes {
             return Ok(());
         }
         self.buffer.drain(..self.at);
         self.at = 0;
-        let left = usize::try_from(self.end - self.next).unwrap_or(usize::MAX);
-        let more = bytes.max(share).saturating_sub(have).min(left);
-        // Give memory back first: otherwise each run would keep what its largest version took.
-        self.buffer.shrink_to(have + more);
+        let remaining = usize::try_from(self.end - self.next).unwrap_or(usize::MAX);
+        let more = bytes
+            .max(buffer_bytes)
+            .saturating_sub(buffered)
+            .min(remaining);
+        // Shrink first: otherwise each run would keep a buffer the size of its largest version.
+        self.buffer.shrink_to(buffered + more);
         self.buffer.reserve_exact(more);
-        self.buffer.resize(have + more, 0);
+        self.buffer.resize(buffered + more, 0);
         self.file
-            .read_exact_at(&mut self.buffer[have..], self.next)?;
+            .read_exact_at(&mut self.buffer[buffered..], self.next)?;
         self.next += more as u64;
-        if have + more < bytes {
+        if buffered + more < bytes {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         Ok(())
@@ -228,7 +230,7 @@ mod tests {
 
     #[test]
     fn a_run_frees_the_memory_of_a_large_version() {
-        const SHARE: usize = 4 << 10;
+        const BUFFER_BYTES: usize = 4 << 10;
         let file = tempfile::tempfile().unwrap();
         let mut sorter = Sorter::new(&file, 1 << 30);
         for revision in 0..100 {
@@ -246,9 +248,12 @@ mod tests {
         sorter.spill().unwrap();
         let run = &mut sorter.runs[0];
         let mut taken = 0;
-        while run.head(SHARE).unwrap().is_some() {
-            assert!(run.buffer.capacity() <= SHARE, "behind {taken} versions");
-            run.take(SHARE).unwrap();
+        while run.head(BUFFER_BYTES).unwrap().is_some() {
+            assert!(
+                run.buffer.capacity() <= BUFFER_BYTES,
+                "after {taken} versions"
+            );
+            run.take(BUFFER_BYTES).unwrap();
             taken += 1;
         }
         assert_eq!(taken, 100);
@@ -259,12 +264,12 @@ mod tests {
         eprintln!("seed 71");
         let mut random = StdRng::seed_from_u64(holdfast_testkit::seed());
         let mut versions: Vec<(i64, u32, bool, Vec<u8>)> = (0..3000_i64)
-            .map(|place| {
-                let len = random.random_range(0..if place % 500 == 0 { 20_000 } else { 50 });
+            .map(|pos| {
+                let len = random.random_range(0..if pos % 500 == 0 { 20_000 } else { 50 });
                 (
-                    place / 3,
-                    u32::try_from(place % 3).unwrap(),
-                    place % 7 == 0,
+                    pos / 3,
+                    u32::try_from(pos % 3).unwrap(),
+                    pos % 7 == 0,
                     vec![7; len],
                 )
             })

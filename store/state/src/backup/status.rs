@@ -1,4 +1,4 @@
-//! What an etcd snapshot holds, in the terms of `etcdutl snapshot status`. Checks the whole file on the way.
+//! The equivalent of `etcdutl snapshot status`. Also verifies the whole file.
 
 use std::collections::HashSet;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -15,7 +15,7 @@ use super::{KEY, revision, storage_version};
 pub struct Status {
     /// CRC-32C over all buckets, their names, keys and values.
     pub hash: u32,
-    /// The newest revision in it.
+    /// The latest revision in it.
     pub revision: i64,
     /// Live keys.
     pub total_keys: u64,
@@ -25,7 +25,7 @@ pub struct Status {
     pub version: String,
 }
 
-/// Reads a whole file. Calls `progress` from time to time with the bytes of the items read so far.
+/// Reads a whole file. Calls `progress` periodically with the bytes of the items read so far.
 pub fn status(database: &Database<'_>, progress: &mut dyn FnMut(u64)) -> Result<Status, BoltError> {
     let mut status = Status {
         hash: 0,
@@ -34,12 +34,12 @@ pub fn status(database: &Database<'_>, progress: &mut dyn FnMut(u64)) -> Result<
         total_size: database.size(),
         version: storage_version(database)?.unwrap_or_default(),
     };
-    let mut seen = database.seen();
+    let mut visited = database.visited();
     let mut live = HashSet::new();
     let mut read: u64 = 0;
-    for (name, bucket) in database.buckets(&mut seen)? {
+    for (name, bucket) in database.buckets(&mut visited)? {
         status.hash = crc32c::crc32c_append(status.hash, &name);
-        let mut items = bucket.items(&mut seen);
+        let mut items = bucket.items(&mut visited);
         let mut count: u64 = 0;
         while let Some(item) = items.next()? {
             status.hash = crc32c::crc32c_append(status.hash, item.key);
@@ -53,9 +53,9 @@ pub fn status(database: &Database<'_>, progress: &mut dyn FnMut(u64)) -> Result<
                 let version =
                     (|| Some((revision(item.key)?, KeyValue::decode(item.value).ok()?)))();
                 let Some(((main, _, is_deletion), version)) = version else {
-                    return Err(BoltError::Damaged {
+                    return Err(BoltError::Corrupt {
                         page: items.page(),
-                        what: "a version in bucket key cannot be read".to_owned(),
+                        reason: "a version in bucket key cannot be read".to_owned(),
                     });
                 };
                 status.revision = main;
@@ -68,12 +68,12 @@ pub fn status(database: &Database<'_>, progress: &mut dyn FnMut(u64)) -> Result<
             }
         }
     }
-    database.check_free(&mut seen)?;
+    database.check_free(&mut visited)?;
     status.total_keys = live.len() as u64;
     Ok(status)
 }
 
-/// Stands for a key of any length. Two keys practically never have the same digest.
+/// Returns a fixed-size hash of a key. Collisions are negligible.
 fn digest(key: &[u8]) -> (u64, u64) {
     let half = |salt: u8| {
         let mut hasher = DefaultHasher::new();

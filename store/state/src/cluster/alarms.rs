@@ -1,6 +1,6 @@
-//! Alarms, and the commands that they refuse. A command sets an alarm, and it stays on until a command clears it.
+//! Alarms and the commands that they reject. An alarm stays active until a command deactivates it.
 //!
-//! Alarms are a part of the state, so every member refuses the same commands. Other code decides when to raise one.
+//! Alarms are part of the state, so every member rejects the same commands. Callers decide when to raise one.
 
 use std::collections::BTreeSet;
 
@@ -11,9 +11,9 @@ use holdfast_proto::etcd::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmType, PutRequest, RequestOp, TxnRequest,
 };
 
-use crate::types::response::Refusal;
+use crate::types::response::RequestError;
 
-/// The alarms that are on.
+/// The alarms that are active.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Alarms {
     /// Type, then member. The type is the number on the wire, so that an alarm unknown to this version is kept, too.
@@ -33,23 +33,23 @@ impl Alarms {
             .collect()
     }
 
-    /// Whether any member has this alarm on.
-    pub fn is_on(&self, alarm: AlarmType) -> bool {
+    /// Returns whether this alarm is active for any member.
+    pub fn is_active(&self, alarm: AlarmType) -> bool {
         self.active
             .range((alarm as i32, 0)..=(alarm as i32, u64::MAX))
             .next()
             .is_some()
     }
 
-    /// Whether this member has this alarm on.
-    pub fn is_on_of(&self, alarm: AlarmType, member_id: u64) -> bool {
+    /// Returns whether this alarm is active for the given member.
+    pub fn is_active_for(&self, alarm: AlarmType, member_id: u64) -> bool {
         self.active.contains(&(alarm as i32, member_id))
     }
 
-    /// Why a command is refused while these alarms are on; none if it is allowed.
+    /// Returns the error for a command that the active alarms reject; `None` if it is allowed.
     ///
-    /// `CORRUPT` refuses every write, even one that would free space. `NOSPACE` refuses only what needs space.
-    pub fn refuses(&self, op: &Op) -> Option<Refusal> {
+    /// `CORRUPT` rejects every write, even one that would free space. `NOSPACE` rejects only writes that need space.
+    pub fn rejects(&self, op: &Op) -> Option<RequestError> {
         if self.active.is_empty() {
             return None;
         }
@@ -62,22 +62,22 @@ impl Alarms {
             | Op::LeaseGrant(_)
             | Op::LeaseRevoke(_)
             | Op::LeaseExpiry(_) => true,
-            // Members and users are needed to repair a cluster. Checkpoints only note how much time leases have left.
+            // Members and users are needed to repair a cluster. Checkpoints only record the remaining TTL of leases.
             Op::Alarm(_)
             | Op::MemberChange(_)
             | Op::LeaseCheckpoints(_)
             | Op::AuthChange(_)
             | Op::Login(_) => false,
         };
-        if writes && self.is_on(AlarmType::Corrupt) {
-            return Some(Refusal::Corrupt);
+        if writes && self.is_active(AlarmType::Corrupt) {
+            return Some(RequestError::Corrupt);
         }
-        (charge(op) > 0 && self.is_on(AlarmType::Nospace)).then_some(Refusal::NoSpace)
+        (cost(op) > 0 && self.is_active(AlarmType::Nospace)).then_some(RequestError::NoSpace)
     }
 
-    /// Carries out a request; returns the alarms that it is about, and whether any changed.
+    /// Applies a request. Returns the affected alarms and whether any changed.
     pub(crate) fn change(&mut self, request: &AlarmRequest) -> (Vec<AlarmMember>, bool) {
-        let named = (request.alarm, request.member_id);
+        let key = (request.alarm, request.member_id);
         let entry = AlarmMember {
             member_id: request.member_id,
             alarm: request.alarm,
@@ -85,16 +85,16 @@ impl Alarms {
         match request.action() {
             AlarmAction::Get => (self.list(request.alarm), false),
             AlarmAction::Activate if request.alarm == AlarmType::None as i32 => (Vec::new(), false),
-            // The answer names the alarm even if it was on already.
-            AlarmAction::Activate => (vec![entry], self.active.insert(named)),
+            // The response lists the alarm even if it was already active.
+            AlarmAction::Activate => (vec![entry], self.active.insert(key)),
             AlarmAction::Deactivate => {
-                let was_on = self.active.remove(&named);
-                (Vec::from_iter(was_on.then_some(entry)), was_on)
+                let was_active = self.active.remove(&key);
+                (Vec::from_iter(was_active.then_some(entry)), was_active)
             }
         }
     }
 
-    /// The numbers to store: type and member of each.
+    /// Returns the type and member id of each alarm, for storage.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (i32, u64)> {
         self.active.iter().copied()
     }
@@ -109,18 +109,18 @@ impl FromIterator<(i32, u64)> for Alarms {
 }
 
 /// Bytes charged for a key, in addition to the bytes of key and value.
-const KEY: u64 = 256;
+const KEY_OVERHEAD: u64 = 256;
 /// Bytes charged for a lease.
-const LEASE: u64 = 64;
+const LEASE_OVERHEAD: u64 = 64;
 
-/// How many bytes of the remaining space a command takes; zero if it adds nothing.
+/// Returns the bytes that a command counts against the quota; zero if it adds no data.
 ///
 /// For a transaction the larger branch counts, whichever branch will be taken.
-pub fn charge(op: &Op) -> u64 {
+pub fn cost(op: &Op) -> u64 {
     match op {
-        Op::Put(request) | Op::NextPut(request) => put_charge(request),
-        Op::Txn(request) => txn_charge(request),
-        Op::LeaseGrant(_) => LEASE,
+        Op::Put(request) | Op::NextPut(request) => put_cost(request),
+        Op::Txn(request) => txn_cost(request),
+        Op::LeaseGrant(_) => LEASE_OVERHEAD,
         Op::DeleteRange(_)
         | Op::Compact(_)
         | Op::Alarm(_)
@@ -133,20 +133,20 @@ pub fn charge(op: &Op) -> u64 {
     }
 }
 
-/// [`charge`] of a put.
-pub fn put_charge(request: &PutRequest) -> u64 {
-    KEY + request.key.len() as u64 + request.value.len() as u64
+/// [`cost`] of a put.
+pub fn put_cost(request: &PutRequest) -> u64 {
+    KEY_OVERHEAD + request.key.len() as u64 + request.value.len() as u64
 }
 
-/// [`charge`] of a transaction.
-pub fn txn_charge(request: &TxnRequest) -> u64 {
+/// [`cost`] of a transaction.
+pub fn txn_cost(request: &TxnRequest) -> u64 {
     let branch = |ops: &[RequestOp]| -> u64 {
-        let charges = ops.iter().map(|op| match &op.request {
-            Some(Request::RequestPut(request)) => put_charge(request),
-            Some(Request::RequestTxn(request)) => txn_charge(request),
+        let costs = ops.iter().map(|op| match &op.request {
+            Some(Request::RequestPut(request)) => put_cost(request),
+            Some(Request::RequestTxn(request)) => txn_cost(request),
             Some(Request::RequestRange(_) | Request::RequestDeleteRange(_)) | None => 0,
         });
-        charges.sum()
+        costs.sum()
     };
     branch(&request.success).max(branch(&request.failure))
 }

@@ -1,10 +1,10 @@
-//! The members that the cluster should have: a table that commands change, and that raft's configuration follows.
+//! The desired cluster members: a table that commands change and that the Raft configuration follows.
 //!
-//! Every node makes the same decision about a change here. Checks of the network come before the proposal.
+//! Every node validates a change identically here. Network checks happen before the proposal.
 //!
-//! - A table that is not empty has a member that votes.
-//! - An id that was removed is never used again: a member that was away must not come back as somebody else.
-//! - The version grows with each change, so that code that follows the table need not compare it.
+//! - A non-empty table has at least one voter.
+//! - A removed id is never reused: a member that was offline must not be mistaken for another one.
+//! - The version increases with each change, so observers need not compare tables.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use holdfast_proto::command::MemberTable;
 use holdfast_proto::command::member_change::{Add, Change, Publish, Update};
 use holdfast_proto::etcd::etcdserverpb::Member;
 
-use crate::types::response::Refusal;
+use crate::types::response::RequestError;
 
 /// The members, and the ids of removed ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,7 +33,7 @@ impl Members {
         self.members.values()
     }
 
-    /// The members that vote, by id.
+    /// The voting members, by id.
     pub fn voters(&self) -> impl Iterator<Item = &Member> {
         self.iter().filter(|member| !member.is_learner)
     }
@@ -43,29 +43,29 @@ impl Members {
         self.members.get(&id)
     }
 
-    /// Whether the table is still empty.
+    /// Returns whether the table is still empty.
     pub fn is_empty(&self) -> bool {
         self.members.is_empty()
     }
 
-    /// Whether a member with this id was removed.
+    /// Returns whether a member with this id was removed.
     pub fn is_removed(&self, id: u64) -> bool {
         self.removed.contains(&id)
     }
 
-    /// The ids of those that were removed, ascending.
+    /// The ids of removed members, ascending.
     pub fn removed(&self) -> impl Iterator<Item = u64> {
         self.removed.iter().copied()
     }
 
-    /// Grows with each change; 0 before the first.
+    /// The table version: starts at 0 and increases with each change.
     pub fn version(&self) -> u64 {
         self.version
     }
 
-    /// Carries out a change; returns whether anything is different now. The table of a node changes by commands alone:
-    /// other code uses this on a copy, to look ahead.
-    pub fn change(&mut self, change: &Change) -> Result<bool, Refusal> {
+    /// Applies a change and returns whether the table changed. A node's table changes only through commands; other
+    /// callers use this on a copy, to look ahead.
+    pub fn change(&mut self, change: &Change) -> Result<bool, RequestError> {
         let has_changed = match change {
             Change::Bootstrap(bootstrap) => self.bootstrap(&bootstrap.members),
             Change::Add(add) => self.add(add)?,
@@ -82,68 +82,68 @@ impl Members {
         let members = members.iter().map(|member| (member.id, member.clone()));
         let members: BTreeMap<_, _> = members.collect();
         let has_voter = members.values().any(|member| !member.is_learner);
-        let is_possible = has_voter && !members.contains_key(&0);
-        let is_taken = self.is_empty() && is_possible;
-        if is_taken {
+        let is_valid = has_voter && !members.contains_key(&0);
+        let is_accepted = self.is_empty() && is_valid;
+        if is_accepted {
             self.members = members;
         }
-        is_taken
+        is_accepted
     }
 
-    fn add(&mut self, add: &Add) -> Result<bool, Refusal> {
+    fn add(&mut self, add: &Add) -> Result<bool, RequestError> {
         let member = add.member.clone().unwrap_or_default();
         let id = member.id;
-        self.refuse_removed(id)?;
+        self.check_not_removed(id)?;
         if self.is_empty() {
-            // The present members are not in the table yet, and would be taken for removed ones.
-            return Err(Refusal::NoVoter);
+            // The current members are not in the table yet, and would be treated as removed.
+            return Err(RequestError::NoVoter);
         }
         if id == 0 {
-            return Err(Refusal::MemberNotFound(id));
+            return Err(RequestError::MemberNotFound(id));
         }
         if self.members.contains_key(&id) {
-            return Err(Refusal::MemberExists(id));
+            return Err(RequestError::MemberExists(id));
         }
-        self.refuse_used(id, &member.peer_urls)?;
+        self.check_urls_unused(id, &member.peer_urls)?;
         let learners = self.iter().filter(|member| member.is_learner).count();
         if member.is_learner && learners as u64 >= add.max_learners {
-            return Err(Refusal::TooManyLearners);
+            return Err(RequestError::TooManyLearners);
         }
         self.members.insert(id, member);
         Ok(true)
     }
 
-    fn remove(&mut self, id: u64) -> Result<bool, Refusal> {
-        self.refuse_removed(id)?;
-        let member = self.get(id).ok_or(Refusal::MemberNotFound(id))?;
+    fn remove(&mut self, id: u64) -> Result<bool, RequestError> {
+        self.check_not_removed(id)?;
+        let member = self.get(id).ok_or(RequestError::MemberNotFound(id))?;
         if !member.is_learner && self.voters().count() == 1 {
-            return Err(Refusal::NoVoter);
+            return Err(RequestError::NoVoter);
         }
         self.members.remove(&id);
         self.removed.insert(id);
         Ok(true)
     }
 
-    fn update(&mut self, update: &Update) -> Result<bool, Refusal> {
+    fn update(&mut self, update: &Update) -> Result<bool, RequestError> {
         let member = self.existing(update.id)?;
         let has_changed = member.peer_urls != update.peer_urls;
-        self.refuse_used(update.id, &update.peer_urls)?;
+        self.check_urls_unused(update.id, &update.peer_urls)?;
         self.existing(update.id)?
             .peer_urls
             .clone_from(&update.peer_urls);
         Ok(has_changed)
     }
 
-    fn promote(&mut self, id: u64) -> Result<bool, Refusal> {
+    fn promote(&mut self, id: u64) -> Result<bool, RequestError> {
         let member = self.existing(id)?;
         if !member.is_learner {
-            return Err(Refusal::MemberNotLearner(id));
+            return Err(RequestError::MemberNotLearner(id));
         }
         member.is_learner = false;
         Ok(true)
     }
 
-    fn publish(&mut self, publish: &Publish) -> Result<bool, Refusal> {
+    fn publish(&mut self, publish: &Publish) -> Result<bool, RequestError> {
         let member = self.existing(publish.id)?;
         let has_changed = member.name != publish.name || member.client_urls != publish.client_urls;
         member.name.clone_from(&publish.name);
@@ -151,29 +151,29 @@ impl Members {
         Ok(has_changed)
     }
 
-    fn existing(&mut self, id: u64) -> Result<&mut Member, Refusal> {
-        self.refuse_removed(id)?;
+    fn existing(&mut self, id: u64) -> Result<&mut Member, RequestError> {
+        self.check_not_removed(id)?;
         let member = self.members.get_mut(&id);
-        member.ok_or(Refusal::MemberNotFound(id))
+        member.ok_or(RequestError::MemberNotFound(id))
     }
 
-    fn refuse_removed(&self, id: u64) -> Result<(), Refusal> {
+    fn check_not_removed(&self, id: u64) -> Result<(), RequestError> {
         if self.is_removed(id) {
-            return Err(Refusal::MemberRemoved(id));
+            return Err(RequestError::MemberRemoved(id));
         }
         Ok(())
     }
 
-    /// Refuses addresses that another member has.
-    fn refuse_used(&self, id: u64, peer_urls: &[String]) -> Result<(), Refusal> {
+    /// Rejects addresses that another member has.
+    fn check_urls_unused(&self, id: u64, peer_urls: &[String]) -> Result<(), RequestError> {
         let others = self.iter().filter(|member| member.id != id);
         let used = others
             .flat_map(|member| &member.peer_urls)
             .find(|url| peer_urls.contains(url));
-        used.map_or(Ok(()), |url| Err(Refusal::PeerUrlExists(url.clone())))
+        used.map_or(Ok(()), |url| Err(RequestError::PeerUrlExists(url.clone())))
     }
 
-    /// The form that is stored.
+    /// Converts to the stored form.
     pub(crate) fn to_table(&self) -> MemberTable {
         MemberTable {
             members: self.list(),
@@ -182,14 +182,14 @@ impl Members {
         }
     }
 
-    /// Reads the stored form; none if that cannot be a table.
+    /// Converts from the stored form; `None` if it is invalid.
     pub(crate) fn from_table(table: MemberTable) -> Option<Self> {
         let members = table.members.into_iter().map(|member| (member.id, member));
         let members: BTreeMap<_, _> = members.collect();
         let removed: BTreeSet<_> = table.removed.into_iter().collect();
-        let is_possible =
+        let is_valid =
             !members.contains_key(&0) && removed.iter().all(|id| !members.contains_key(id));
-        is_possible.then_some(Self {
+        is_valid.then_some(Self {
             members,
             removed,
             version: table.version,
@@ -287,18 +287,27 @@ mod tests {
     fn no_member_is_added_to_an_empty_table_or_twice_or_with_an_address_in_use() {
         let mut members = Members::default();
         let third = member(3, false);
-        assert_eq!(members.change(&add(third.clone())), Err(Refusal::NoVoter));
+        assert_eq!(
+            members.change(&add(third.clone())),
+            Err(RequestError::NoVoter)
+        );
         let mut members = two();
         assert_eq!(members.change(&add(third.clone())), Ok(true));
         assert_eq!(ids(&members), [1, 2, 3]);
-        assert_eq!(members.change(&add(third)), Err(Refusal::MemberExists(3)));
+        assert_eq!(
+            members.change(&add(third)),
+            Err(RequestError::MemberExists(3))
+        );
         let mut other = member(4, false);
         other.peer_urls.push("http://m1:2380".to_owned());
-        let used = Refusal::PeerUrlExists("http://m1:2380".to_owned());
+        let used = RequestError::PeerUrlExists("http://m1:2380".to_owned());
         assert_eq!(members.change(&add(other)), Err(used));
-        let nobody = add(Member::default());
-        assert_eq!(members.change(&nobody), Err(Refusal::MemberNotFound(0)));
-        assert_eq!(members.version(), 2, "refusals change nothing");
+        let zero_id = add(Member::default());
+        assert_eq!(
+            members.change(&zero_id),
+            Err(RequestError::MemberNotFound(0))
+        );
+        assert_eq!(members.version(), 2, "rejected changes have no effect");
     }
 
     #[test]
@@ -306,13 +315,16 @@ mod tests {
         let mut members = two();
         assert_eq!(members.change(&add(member(3, true))), Ok(true));
         let fourth = add(member(4, true));
-        assert_eq!(members.change(&fourth), Err(Refusal::TooManyLearners));
+        assert_eq!(members.change(&fourth), Err(RequestError::TooManyLearners));
         assert_eq!(members.voters().count(), 2);
         assert_eq!(members.change(&promote(3)), Ok(true));
         assert_eq!(members.voters().count(), 3);
         let again = members.change(&promote(3));
-        assert_eq!(again, Err(Refusal::MemberNotLearner(3)));
-        assert_eq!(members.change(&promote(9)), Err(Refusal::MemberNotFound(9)));
+        assert_eq!(again, Err(RequestError::MemberNotLearner(3)));
+        assert_eq!(
+            members.change(&promote(9)),
+            Err(RequestError::MemberNotFound(9))
+        );
         assert_eq!(members.change(&fourth), Ok(true));
     }
 
@@ -321,18 +333,24 @@ mod tests {
         let mut members = two();
         assert_eq!(members.change(&remove(1)), Ok(true));
         assert!(members.is_removed(1));
-        for refused in [
+        for rejected in [
             remove(1),
             promote(1),
             add(member(1, false)),
             update(1, "http://x:1"),
             publish(1, "one"),
         ] {
-            assert_eq!(members.change(&refused), Err(Refusal::MemberRemoved(1)));
+            assert_eq!(
+                members.change(&rejected),
+                Err(RequestError::MemberRemoved(1))
+            );
         }
-        assert_eq!(members.change(&remove(3)), Err(Refusal::MemberNotFound(3)));
+        assert_eq!(
+            members.change(&remove(3)),
+            Err(RequestError::MemberNotFound(3))
+        );
         assert_eq!(members.change(&add(member(3, true))), Ok(true));
-        assert_eq!(members.change(&remove(2)), Err(Refusal::NoVoter));
+        assert_eq!(members.change(&remove(2)), Err(RequestError::NoVoter));
         assert_eq!(members.change(&remove(3)), Ok(true));
         assert_eq!((ids(&members), members.version()), (vec![2], 4));
         assert_eq!(Vec::from_iter(members.removed()), [1, 3]);
@@ -358,8 +376,8 @@ mod tests {
         }
         assert_eq!(members.version(), version);
         let used = members.change(&update(3, "http://m2:2380"));
-        assert!(matches!(used, Err(Refusal::PeerUrlExists(_))));
+        assert!(matches!(used, Err(RequestError::PeerUrlExists(_))));
         let unknown = members.change(&publish(9, "nine"));
-        assert_eq!(unknown, Err(Refusal::MemberNotFound(9)));
+        assert_eq!(unknown, Err(RequestError::MemberNotFound(9)));
     }
 }

@@ -1,4 +1,4 @@
-//! TODO
+//! Replicated cluster metadata: members, alarms and the history of Raft terms.
 
 pub mod alarms;
 pub mod members;

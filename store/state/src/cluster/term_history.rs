@@ -1,52 +1,54 @@
-//! Where each raft term began, as far as it was applied. It shows whether two members have the same past.
+//! The first applied entry of each Raft term, used to detect diverged members.
 //!
-//! A term has one leader, and a leader writes each place of the log once. So two logs that hold an entry of the same term
-//! at the same index are the same up to there. Members that applied different terms at one index have diverged: one of
-//! them lost what it had acknowledged.
+//! A term has one leader, which writes each log index once. So two logs with an entry of the same term at the same
+//! index are identical up to there. Members that applied different terms at one index have diverged: one of them lost
+//! acknowledged entries.
 
 use crate::types::entry::LogId;
 
-/// How many terms are remembered; older ones are forgotten.
-const KEPT: usize = 1024;
+/// The number of terms kept; older ones are dropped.
+const MAX_TERMS: usize = 1024;
 
 /// The first applied entry of each term, oldest first. Replicated like the rest of the state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Terms {
-    firsts: Vec<LogId>,
+pub struct TermHistory {
+    first_entries: Vec<LogId>,
 }
 
-impl Terms {
+impl TermHistory {
     /// The term of the last applied entry.
-    pub(crate) fn newest(&self) -> Option<u64> {
-        self.firsts.last().map(|last| last.term)
+    pub(crate) fn latest(&self) -> Option<u64> {
+        self.first_entries.last().map(|last| last.term)
     }
 
-    /// Notes the first applied entry of a later term.
+    /// Records the first applied entry of a new term.
     pub(crate) fn begin(&mut self, id: LogId) {
-        if self.firsts.len() >= KEPT {
-            self.firsts.remove(0);
+        if self.first_entries.len() >= MAX_TERMS {
+            self.first_entries.remove(0);
         }
-        self.firsts.push(id);
+        self.first_entries.push(id);
     }
 
-    /// The term of the entry at an index. Ask only for applied entries: a later one may be of a term that is not known
-    /// yet. None if the entry is older than what is remembered.
+    /// Returns the term of the entry at an index, or `None` if it predates the history. Valid only for applied entries:
+    /// a later one may belong to a term that is not known yet.
     pub fn at(&self, index: u64) -> Option<u64> {
-        let after = self.firsts.partition_point(|first| first.index <= index);
-        Some(self.firsts[after.checked_sub(1)?].term)
+        let after = self
+            .first_entries
+            .partition_point(|first| first.index <= index);
+        Some(self.first_entries[after.checked_sub(1)?].term)
     }
 
     /// The first applied entry of each term.
-    pub fn firsts(&self) -> &[LogId] {
-        &self.firsts
+    pub fn first_entries(&self) -> &[LogId] {
+        &self.first_entries
     }
 
-    /// Terms as they were stored or sent. None if entries do not follow each other.
-    pub fn from_firsts(firsts: Vec<LogId>) -> Option<Self> {
-        let is_ordered = firsts
+    /// Builds a history from stored or received entries. Returns `None` if they are out of order or too many.
+    pub fn from_first_entries(first_entries: Vec<LogId>) -> Option<Self> {
+        let is_ordered = first_entries
             .windows(2)
             .all(|pair| pair[0].term < pair[1].term && pair[0].index < pair[1].index);
-        (is_ordered && firsts.len() <= KEPT).then_some(Self { firsts })
+        (is_ordered && first_entries.len() <= MAX_TERMS).then_some(Self { first_entries })
     }
 }
 
@@ -60,7 +62,7 @@ mod tests {
 
     #[test]
     fn the_term_of_each_applied_entry_is_known() {
-        let mut terms = Terms::default();
+        let mut terms = TermHistory::default();
         assert_eq!(terms.at(7), None);
         for (term, index) in [(2, 5), (4, 7), (9, 9)] {
             terms.begin(id(term, index));
@@ -70,24 +72,30 @@ mod tests {
             found,
             [None, Some(2), Some(2), Some(4), Some(4), Some(9), Some(9)]
         );
-        assert_eq!(Terms::from_firsts(terms.firsts().to_vec()), Some(terms));
+        assert_eq!(
+            TermHistory::from_first_entries(terms.first_entries().to_vec()),
+            Some(terms)
+        );
     }
 
     #[test]
     fn the_oldest_terms_are_forgotten() {
-        let mut terms = Terms::default();
-        for term in 1..=KEPT as u64 + 1 {
+        let mut terms = TermHistory::default();
+        for term in 1..=MAX_TERMS as u64 + 1 {
             terms.begin(id(term, term * 10));
         }
         assert_eq!((terms.at(19), terms.at(20)), (None, Some(2)));
-        assert_eq!(terms.firsts().len(), KEPT);
+        assert_eq!(terms.first_entries().len(), MAX_TERMS);
     }
 
     #[test]
-    fn terms_that_do_not_follow_each_other_are_refused() {
-        for firsts in [[(2, 5), (2, 6)], [(3, 5), (2, 6)], [(2, 5), (3, 5)]] {
-            let firsts = firsts.map(|(term, index)| id(term, index));
-            assert_eq!(Terms::from_firsts(firsts.to_vec()), None);
+    fn terms_that_do_not_follow_each_other_are_rejected() {
+        for first_entries in [[(2, 5), (2, 6)], [(3, 5), (2, 6)], [(2, 5), (3, 5)]] {
+            let first_entries = first_entries.map(|(term, index)| id(term, index));
+            assert_eq!(
+                TermHistory::from_first_entries(first_entries.to_vec()),
+                None
+            );
         }
     }
 }

@@ -1,5 +1,4 @@
-//! The engine without a disk: for tests, simulation, and nodes that keep their data in memory. A crash takes it back to
-//! its last flush.
+//! The in-memory engine, for tests, simulation and diskless nodes. A simulated crash reverts it to its last flush.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -7,10 +6,11 @@ use std::sync::Arc;
 
 use parking_lot::RwLock;
 
-use super::{Batch, Edit, Family, StateEngine, Step, Visitor};
-use crate::mvcc::retention::Retention;
+use super::checkpoint::Checkpoint;
+use super::{Batch, Edit, StateEngine, Step, Visitor, image};
 use crate::schema;
-use crate::snapshot::{Checkpoint, image};
+use crate::schema::Family;
+use crate::schema::retention::Retention;
 use crate::types::error::StoreError;
 
 type Map = BTreeMap<Vec<u8>, Arc<[u8]>>;
@@ -22,7 +22,7 @@ enum Write {
     DeleteRange(Vec<u8>, Vec<u8>),
 }
 
-/// Maps in memory, and what they were at the last flush.
+/// An engine of in-memory maps, with a copy as of the last flush.
 #[derive(Default)]
 pub struct MemoryEngine {
     state: RwLock<State>,
@@ -45,7 +45,7 @@ impl MemoryEngine {
         Self::default()
     }
 
-    /// A copy of what is flushed, which shares nothing with this engine.
+    /// Returns an independent copy of the flushed state.
     #[must_use]
     pub fn duplicate(&self) -> Self {
         let copy = Self::new();
@@ -60,17 +60,17 @@ impl MemoryEngine {
         state.live = state.flushed.clone();
         state.unflushed.clear();
         state.count_live_bytes();
-        // The horizon is set again after a start.
+        // The horizon is set again after a restart.
         state.horizon = 0;
     }
 
-    /// Rewrites a part of the flushed state, as RocksDB does with the files that it picks. In family `kv`, drops a
+    /// Compacts part of the flushed state, as RocksDB does with the files that it picks. In column family `kv`, drops a
     /// version below the horizon if the picked items alone prove that it is superseded.
     pub fn compact(&self, picks: &mut dyn FnMut(&[u8]) -> bool) {
         self.state.write().compact(picks);
     }
 
-    /// Lets writes and flushes fail from now on, or work again.
+    /// Enables or disables injected write and flush failures.
     pub fn fail_writes(&self, fail: bool) {
         self.state.write().fails_writes = fail;
     }
@@ -154,7 +154,7 @@ impl StateEngine for MemoryEngine {
 
     fn checkpoint(&self) -> Result<Checkpoint, StoreError> {
         let mut state = self.state.write();
-        state.check_writable("make a checkpoint")?;
+        state.check_writable("create a checkpoint")?;
         state.flush();
         let mut image = Vec::new();
         for family in Family::ALL {
@@ -162,9 +162,9 @@ impl StateEngine for MemoryEngine {
                 image::put_item(&mut image, family, key, value);
             }
         }
-        let name = state.flushed[Family::Meta as usize].get(schema::META_STATE);
-        let name = name.map(|stored| schema::state(stored)).transpose()?;
-        Checkpoint::of_image(image, name)
+        let meta = state.flushed[Family::Meta as usize].get(schema::META_STATE);
+        let meta = meta.map(|stored| schema::state(stored)).transpose()?;
+        Checkpoint::from_image(image, meta)
     }
 
     fn compact_all(&self) -> Result<(), StoreError> {
@@ -211,11 +211,11 @@ impl State {
         self.live_bytes = items.map(|(key, value)| size(key, value)).sum();
     }
 
-    fn check_writable(&self, doing: &'static str) -> Result<(), StoreError> {
+    fn check_writable(&self, operation: &'static str) -> Result<(), StoreError> {
         if self.fails_writes {
             return Err(StoreError::Engine {
-                doing,
-                source: "failure on purpose".into(),
+                operation,
+                source: "injected failure".into(),
             });
         }
         Ok(())

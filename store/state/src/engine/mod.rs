@@ -1,46 +1,31 @@
-//! Where state is kept as bytes: an ordered map per family, atomic batches, and nothing durable before a flush.
+//! Storage engines: one ordered map per column family, atomic batches, and no durability before a flush.
 
+pub mod checkpoint;
+pub mod dirs;
+pub(crate) mod image;
 pub mod memory;
+pub mod meta;
 #[cfg(not(feature = "rocksdb"))]
 pub mod no_rocks;
-pub mod place;
 #[cfg(feature = "rocksdb")]
 pub mod rocks;
-pub mod swap;
 
 use std::fmt;
 use std::ops::Range;
 
+use checkpoint::Checkpoint;
 #[cfg(not(feature = "rocksdb"))]
 pub use no_rocks as rocks;
 
-use crate::snapshot::Checkpoint;
+use crate::schema::Family;
 use crate::types::error::StoreError;
 
-/// The column families; `layout` says what is in them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Family {
-    /// All versions of all keys.
-    Kv,
-    /// Live keys, without their values.
-    Tip,
-    /// Changes by revision.
-    Log,
-    /// What describes the database itself.
-    Meta,
-}
-
-impl Family {
-    /// Every family, in the order of their numbers.
-    pub const ALL: [Self; 4] = [Self::Kv, Self::Tip, Self::Log, Self::Meta];
-}
-
-/// What a scan does after an item.
+/// The next action of a scan, returned by its visitor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Go to the next item.
     Next,
-    /// Go to the first item at or behind the key that the visitor wrote to the target.
+    /// Seek to the first item at or after the key that the visitor wrote to the target.
     Seek,
     /// End the scan.
     Stop,
@@ -64,28 +49,28 @@ impl Default for VerifyFrom {
     }
 }
 
-/// What [`StateEngine::verify`] has read.
+/// The result of [`StateEngine::verify`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Verified {
     /// Bytes of keys and values.
     pub bytes: u64,
-    /// Where to continue; none if everything was read.
+    /// Where to continue; `None` if everything was read.
     pub next: Option<VerifyFrom>,
 }
 
 /// Called with key, value and the target of a [`Step::Seek`], which is empty on entry.
 pub type Visitor<'a> = dyn FnMut(&[u8], &[u8], &mut Vec<u8>) -> Step + 'a;
 
-/// The most extra bytes that [`StateEngine::compact_all`] takes on the disk: it works step by step, and each step ends
-/// by removing what it replaced. RocksDB's own measure: 25 of its files.
-pub const REWRITE_STEP: u64 = 25 * (64 << 20);
+/// The maximum extra disk space that [`StateEngine::compact_all`] needs. It works in steps, each of which removes the
+/// files that it replaced. This is RocksDB's default step size of 25 files.
+pub const MAX_COMPACTION_OVERHEAD: u64 = 25 * (64 << 20);
 
-/// Keeps the state.
+/// The storage engine of the state machine.
 ///
-/// - Readers see a batch whole or not at all, and so does a start after a crash.
-/// - There is no write-ahead log: a crash takes the state back to a flush, the last one asked for or a later one.
-///   That is always a point between two batches, and the same one in all families.
-/// - Any thread may read. Two write: one applies entries, the other removes what compaction gave up.
+/// - Batches are atomic, both for readers and across a crash.
+/// - There is no write-ahead log: a crash reverts the state to the last requested flush or a later one. That is always
+///   a batch boundary, and the same one in all column families.
+/// - Any thread may read. Two threads write: one applies entries, the other garbage-collects compacted revisions.
 pub trait StateEngine: Send + Sync + 'static {
     /// Calls `found` with the value if the key exists; returns whether it does.
     fn get(
@@ -95,10 +80,9 @@ pub trait StateEngine: Send + Sync + 'static {
         found: &mut dyn FnMut(&[u8]),
     ) -> Result<bool, StoreError>;
 
-    /// Visits the items from `from` on, below `to`, in the order of their keys.
+    /// Visits the items in `from..to`, in key order.
     ///
-    /// Sees at least what was written before the call, and each batch whole or not at all. The visitor must not call
-    /// the engine.
+    /// Sees at least what was written before the call, and never a partial batch. The visitor must not call the engine.
     fn scan(
         &self,
         family: Family,
@@ -107,7 +91,7 @@ pub trait StateEngine: Send + Sync + 'static {
         visit: &mut Visitor<'_>,
     ) -> Result<(), StoreError>;
 
-    /// Like [`StateEngine::scan`], for large scans that would push more useful data out of the cache.
+    /// Like [`StateEngine::scan`], but does not fill the block cache. For large scans.
     fn scan_once(
         &self,
         family: Family,
@@ -118,48 +102,48 @@ pub trait StateEngine: Send + Sync + 'static {
         self.scan(family, from, to, visit)
     }
 
-    /// Writes a batch. Any thread may call this: batches are written one after the other.
+    /// Writes a batch. Any thread may call this; writes are serialized.
     ///
     /// After [`StoreError::OutOfSpace`] nothing of the batch was written, and it may be written again.
     fn write(&self, batch: &Batch) -> Result<(), StoreError>;
 
-    /// Makes everything written so far durable. May be tried again after [`StoreError::OutOfSpace`].
+    /// Makes everything written so far durable. May be retried after [`StoreError::OutOfSpace`].
     fn flush(&self) -> Result<(), StoreError>;
 
-    /// A value of [`Family::Meta`] as a crash at this moment would leave it.
+    /// Reads the durable value of a [`Family::Meta`] key, ignoring unflushed writes.
     fn durable_meta(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError>;
 
-    /// Lets the engine drop, whenever it rewrites [`Family::Kv`], the versions that no read at `revision` or later
-    /// shows. The horizon never goes back; a lower one is ignored.
+    /// Sets the GC horizon: whenever the engine compacts [`Family::Kv`], it may drop the versions that no read at
+    /// `revision` or later can see. The horizon never decreases; a lower one is ignored.
     ///
-    /// Dropped versions are gone for good, even after a crash. So it must be durable that older revisions are given up,
-    /// and no running read may need one.
+    /// Dropped versions stay lost after a crash. So the compaction of older revisions must be durable, and no running
+    /// read may need one.
     fn set_horizon(&self, revision: i64);
 
-    /// Makes everything durable, and copies the state of one moment between two batches. Writes continue meanwhile;
-    /// only an engine without files makes them wait.
+    /// Makes everything durable and copies the state at a batch boundary. Writes continue concurrently, except in an
+    /// engine without files.
     fn checkpoint(&self) -> Result<Checkpoint, StoreError> {
         Err(StoreError::Engine {
-            doing: "make a checkpoint",
-            source: "this engine cannot".into(),
+            operation: "create a checkpoint",
+            source: "not supported by this engine".into(),
         })
     }
 
-    /// Rewrites everything, so that all that may be dropped is gone. Reads and writes continue meanwhile.
+    /// Compacts all data, dropping everything below the horizon. Reads and writes continue concurrently.
     fn compact_all(&self) -> Result<(), StoreError>;
 
-    /// Reads on from a place and checks every block of the files against its checksum, until about `budget` bytes of
-    /// keys and values were read. Damage is an error. An engine without files has nothing to check.
+    /// Verifies block checksums from `from` on, until about `budget` bytes of keys and values were read. Corruption is
+    /// an error. An engine without files has nothing to verify.
     ///
-    /// Cached data is not read from the disk again: neither cached blocks, nor files that the system has cached.
+    /// Data in the block cache or the page cache is not read from disk again.
     fn verify(&self, from: &VerifyFrom, budget: u64) -> Result<Verified, StoreError> {
         let _ = (from, budget);
         Ok(Verified::default())
     }
 
-    /// Bytes that the database takes, in files and in memory not yet flushed.
+    /// The database size in bytes, including unflushed data.
     ///
-    /// A running compaction does not show: its new files count only when the files that they replace no longer do.
+    /// A running compaction has no effect: its output counts only once its input no longer does.
     fn size(&self) -> u64;
 
     /// The part of [`StateEngine::size`] that a full compaction would keep; an estimate.
@@ -177,7 +161,7 @@ impl fmt::Debug for dyn StateEngine {
     }
 }
 
-/// Writes that belong together. Keys and values are built in place in one reused buffer.
+/// An atomic write batch. Keys and values are built in place in one reused buffer.
 #[derive(Debug, Default)]
 pub struct Batch {
     bytes: Vec<u8>,
@@ -191,7 +175,7 @@ pub enum Edit<'a> {
     Put(&'a [u8], &'a [u8]),
     /// Removes a key.
     Delete(&'a [u8]),
-    /// Removes the keys from the first one on, below the second one.
+    /// Removes a half-open range of keys.
     DeleteRange(&'a [u8], &'a [u8]),
 }
 
@@ -218,7 +202,7 @@ impl Batch {
         self.writes.clear();
     }
 
-    /// Whether nothing would be written.
+    /// Returns whether nothing would be written.
     pub fn is_empty(&self) -> bool {
         self.writes.is_empty()
     }
@@ -238,7 +222,7 @@ impl Batch {
         self.add(family, Kind::Delete, key, |_| {});
     }
 
-    /// Removes the keys from `from` on, below `to`; none if `to` is not above `from`.
+    /// Removes the keys in `from..to`, which may be empty.
     pub fn delete_range(
         &mut self,
         family: Family,
@@ -248,18 +232,18 @@ impl Batch {
         self.add(family, Kind::DeleteRange, from, to);
     }
 
-    /// Where the batch ends now, for [`Batch::cut`].
-    pub fn end(&self) -> (usize, usize) {
+    /// Returns a savepoint for [`Batch::rollback_to`].
+    pub fn savepoint(&self) -> (usize, usize) {
         (self.bytes.len(), self.writes.len())
     }
 
-    /// Takes back everything that was added since [`Batch::end`] gave this position.
-    pub fn cut(&mut self, (bytes, writes): (usize, usize)) {
+    /// Discards everything added since [`Batch::savepoint`] returned this savepoint.
+    pub fn rollback_to(&mut self, (bytes, writes): (usize, usize)) {
         self.bytes.truncate(bytes);
         self.writes.truncate(writes);
     }
 
-    /// How many writes there are.
+    /// The number of writes.
     pub fn len(&self) -> usize {
         self.writes.len()
     }

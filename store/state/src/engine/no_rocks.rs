@@ -1,14 +1,14 @@
-//! Takes the place of `rocks` in a program without RocksDB: every attempt to open a database is an error.
+//! Replaces `rocks` in builds without RocksDB: opening a database always fails.
 
 use std::path::Path;
 
-use super::Family;
-/// Nobody gets one from here. The same code compiles with and without RocksDB because this type is there.
+/// Never constructed here. The alias lets the same code compile with and without RocksDB.
 pub use super::memory::MemoryEngine as RocksEngine;
-use crate::snapshot::SnapshotName;
+use crate::schema::Family;
 use crate::types::error::StoreError;
+use crate::types::snapshot_meta::SnapshotMeta;
 
-/// Memory that the engine may take, and how it writes.
+/// Memory limits and tuning of the engine.
 #[derive(Clone, Debug, Default)]
 pub struct RocksOptions {
     /// All memtables together.
@@ -17,27 +17,27 @@ pub struct RocksOptions {
     pub block_cache_bytes: usize,
     /// Threads for flushes and compactions.
     pub background_jobs: i32,
-    /// Files that it may keep open.
+    /// The maximum number of open files.
     pub open_files: Option<i32>,
 }
 
 impl RocksEngine {
-    /// An error.
+    /// Always fails.
     pub fn open(_: &Path, _: &RocksOptions) -> Result<Self, StoreError> {
         Err(StoreError::NoRocksDb)
     }
 
-    /// An error.
-    pub fn open_to_read(_: &Path) -> Result<Self, StoreError> {
+    /// Always fails.
+    pub fn open_read_only(_: &Path) -> Result<Self, StoreError> {
         Err(StoreError::NoRocksDb)
     }
 
-    /// Nothing.
-    pub fn size_of(&self, _: Family) -> (u64, u64) {
+    /// Always returns zeros.
+    pub fn family_size(&self, _: Family) -> (u64, u64) {
         (0, 0)
     }
 }
 
-pub(crate) fn name_in(_: &Path) -> Result<Option<SnapshotName>, StoreError> {
+pub(crate) fn read_snapshot_meta(_: &Path) -> Result<Option<SnapshotMeta>, StoreError> {
     Err(StoreError::NoRocksDb)
 }

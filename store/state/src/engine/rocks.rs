@@ -1,7 +1,7 @@
-//! The engine on disk, and the only file that names RocksDB.
+//! The on-disk engine, and the only file that uses RocksDB.
 //!
-//! RocksDB's own write-ahead log is off: the raft log is the log. All families flush together (`atomic_flush`),
-//! so a crash leaves one point between two batches.
+//! RocksDB's write-ahead log is disabled, because the Raft log serves that purpose. All column families flush together
+//! (`atomic_flush`), so a crash leaves the state at a batch boundary.
 
 use std::ffi::CStr;
 use std::path::{Path, PathBuf};
@@ -17,30 +17,32 @@ use rocksdb::{
     MemtableFactory, Options, ReadOptions, ReadTier, WriteBatch, WriteOptions, properties,
 };
 
-use super::{Batch, Edit, Family, StateEngine, Step, Verified, VerifyFrom, Visitor, place};
-use crate::mvcc::retention::Retention;
+use super::checkpoint::Checkpoint;
+use super::{Batch, Edit, StateEngine, Step, Verified, VerifyFrom, Visitor, dirs};
 use crate::schema;
-use crate::snapshot::{self, Checkpoint, SnapshotName};
+use crate::schema::Family;
+use crate::schema::retention::Retention;
 use crate::types::error::StoreError;
+use crate::types::snapshot_meta::SnapshotMeta;
 
-/// A file is rewritten soon if among this many items in a row ...
+/// A file is marked for compaction if a window of this many items ...
 const DELETIONS_WINDOW: usize = 4096;
-/// ... there are this many deletions.
-const DELETIONS: usize = 2048;
+/// ... contains this many deletions.
+const DELETIONS_TRIGGER: usize = 2048;
 
-/// Bytes of family `tip` that are verified in one go, at least.
-const TIP_SLICE: u64 = 16 << 20;
+/// The minimum bytes of column family `tip` to verify per call.
+const MIN_TIP_VERIFY_BYTES: u64 = 16 << 20;
 
-/// Memory that the engine may take, and how it writes.
+/// Memory limits and tuning of the engine.
 #[derive(Clone, Debug)]
 pub struct RocksOptions {
-    /// All memtables together; a flush starts a little below.
+    /// The total size of all memtables; a flush starts slightly below it.
     pub memtable_bytes: usize,
     /// Cache of uncompressed blocks, index and filter blocks included.
     pub block_cache_bytes: usize,
     /// Threads for flushes and compactions.
     pub background_jobs: i32,
-    /// Files that it may keep open. None: all files, which are then opened and checked when the database is opened.
+    /// The maximum number of open files. If `None`, all files are opened and checked when the database is opened.
     pub open_files: Option<i32>,
 }
 
@@ -55,10 +57,10 @@ impl Default for RocksOptions {
     }
 }
 
-/// Bytes that a large scan reads from a file at once.
+/// The readahead size of large scans.
 const READ_AHEAD: usize = 1 << 20;
 
-/// A RocksDB database in a folder.
+/// A RocksDB database in a directory.
 pub struct RocksEngine {
     db: DB,
     block_cache: Cache,
@@ -66,20 +68,20 @@ pub struct RocksEngine {
 }
 
 impl RocksEngine {
-    /// Opens or creates the database in `folder`, whose parent exists.
-    pub fn open(folder: &Path, options: &RocksOptions) -> Result<Self, StoreError> {
-        refuse_lost_current(folder)?;
+    /// Opens or creates the database in `dir`, whose parent exists.
+    pub fn open(dir: &Path, options: &RocksOptions) -> Result<Self, StoreError> {
+        check_current_exists(dir)?;
         let block_cache = Cache::new_lru_cache(options.block_cache_bytes);
         let horizon = Arc::new(AtomicI64::new(0));
         let families = Family::ALL.map(|family| {
             let mut settings = family_options(family, options, &block_cache);
             if family == Family::Kv {
-                settings.set_compaction_filter_factory(Filters(horizon.clone()));
+                settings.set_compaction_filter_factory(FilterFactory(horizon.clone()));
             }
             ColumnFamilyDescriptor::new(schema::name(family), settings)
         });
-        let db = DB::open_cf_descriptors(&database_options(options), folder, families)
-            .map_err(|error| open_error(error, folder))?;
+        let db = DB::open_cf_descriptors(&database_options(options), dir, families)
+            .map_err(|error| open_error(error, dir))?;
         Ok(Self {
             db,
             block_cache,
@@ -87,13 +89,13 @@ impl RocksEngine {
         })
     }
 
-    /// Opens the database in `folder` to read what is in its files, and changes nothing: not even a log is written.
-    /// No process may have it open to write.
-    pub fn open_to_read(folder: &Path) -> Result<Self, StoreError> {
-        Self::open_read_only(folder, &RocksOptions::default())
+    /// Opens the database in `dir` read-only; not even an info log is written. No process may have it open for
+    /// writing.
+    pub fn open_read_only(dir: &Path) -> Result<Self, StoreError> {
+        Self::open_read_only_with(dir, &RocksOptions::default())
     }
 
-    fn open_read_only(folder: &Path, options: &RocksOptions) -> Result<Self, StoreError> {
+    fn open_read_only_with(dir: &Path, options: &RocksOptions) -> Result<Self, StoreError> {
         let block_cache = Cache::new_lru_cache(options.block_cache_bytes);
         let families = Family::ALL.map(|family| {
             let settings = family_options(family, options, &block_cache);
@@ -102,8 +104,8 @@ impl RocksEngine {
         let mut database = database_options(options);
         database.create_if_missing(false);
         database.create_missing_column_families(false);
-        let db = DB::open_cf_descriptors_read_only(&database, folder, families, false)
-            .map_err(|error| open_error(error, folder))?;
+        let db = DB::open_cf_descriptors_read_only(&database, dir, families, false)
+            .map_err(|error| open_error(error, dir))?;
         Ok(Self {
             db,
             block_cache,
@@ -111,15 +113,15 @@ impl RocksEngine {
         })
     }
 
-    /// Bytes in files and, estimated, items of a family.
-    pub fn size_of(&self, family: Family) -> (u64, u64) {
-        let of = |property| {
+    /// Returns the size on disk and the estimated item count of a column family.
+    pub fn family_size(&self, family: Family) -> (u64, u64) {
+        let value_of = |property| {
             let value = self.db.property_int_value_cf(self.family(family), property);
             value.ok().flatten().unwrap_or(0)
         };
         (
-            of(properties::TOTAL_SST_FILES_SIZE),
-            of(properties::ESTIMATE_NUM_KEYS),
+            value_of(properties::TOTAL_SST_FILES_SIZE),
+            value_of(properties::ESTIMATE_NUM_KEYS),
         )
     }
 
@@ -157,10 +159,10 @@ impl RocksEngine {
     }
 
     fn sum(&self, property: &properties::PropName) -> u64 {
-        let of = |family| self.db.property_int_value_cf(self.family(family), property);
+        let value_of = |family| self.db.property_int_value_cf(self.family(family), property);
         Family::ALL
             .into_iter()
-            .filter_map(|family| of(family).ok().flatten())
+            .filter_map(|family| value_of(family).ok().flatten())
             .sum()
     }
 }
@@ -204,7 +206,7 @@ impl StateEngine for RocksEngine {
     }
 
     fn write(&self, batch: &Batch) -> Result<(), StoreError> {
-        // Room for each write's tag, family and lengths beside its bytes.
+        // Reserve space for each write's tag, column family and lengths.
         let mut writes = WriteBatch::with_capacity_bytes(batch.bytes() + batch.len() * 12 + 12);
         let families = Family::ALL.map(|family| self.family(family));
         for (family, edit) in batch.iter() {
@@ -215,7 +217,7 @@ impl StateEngine for RocksEngine {
                 Edit::DeleteRange(from, to) if from < to => {
                     writes.delete_range_cf(family, from, to);
                 }
-                // An empty range: RocksDB would refuse the batch.
+                // An empty range: RocksDB would reject the batch.
                 Edit::DeleteRange(..) => {}
             }
         }
@@ -238,7 +240,7 @@ impl StateEngine for RocksEngine {
 
     fn durable_meta(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
         let mut read = ReadOptions::default();
-        // With the write-ahead log off this tier skips memtables: what it finds is in files.
+        // With RocksDB's WAL disabled, this read tier skips memtables and sees only flushed data.
         read.set_read_tier(ReadTier::Persisted);
         self.db
             .get_cf_opt(self.family(Family::Meta), key, &read)
@@ -250,16 +252,16 @@ impl StateEngine for RocksEngine {
     }
 
     fn checkpoint(&self) -> Result<Checkpoint, StoreError> {
-        // Flush first: while a checkpoint is made, no file is removed.
+        // Flush first: no files are deleted while a checkpoint is being created.
         self.flush()?;
-        let folder = place::checkpoint_beside(self.db.path());
-        let made = Hardlinks::new(&self.db).and_then(|links| links.create_checkpoint(&folder));
-        if let Err(error) = made {
-            // What cannot be removed now is removed at the next start.
-            let _ = place::remove_checkpoint(&folder);
-            return Err(engine_error("make a checkpoint", error));
+        let dir = dirs::checkpoint_path(self.db.path());
+        let created = Hardlinks::new(&self.db).and_then(|links| links.create_checkpoint(&dir));
+        if let Err(error) = created {
+            // On failure, the next start removes it.
+            let _ = dirs::remove_checkpoint(&dir);
+            return Err(engine_error("create a checkpoint", error));
         }
-        Checkpoint::of_folder(folder, name_in)
+        Checkpoint::from_dir(dir, read_snapshot_meta)
     }
 
     fn compact_all(&self) -> Result<(), StoreError> {
@@ -269,7 +271,7 @@ impl StateEngine for RocksEngine {
         };
         let before = errors()?;
         let mut options = CompactOptions::default();
-        // An exclusive compaction would wait for those that run, and hold up those that become due.
+        // An exclusive compaction would wait for running ones and block those that become due.
         options.set_exclusive_manual_compaction(false);
         // Rewrite the last level, too: otherwise versions that are superseded within it would stay.
         options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
@@ -278,11 +280,11 @@ impl StateEngine for RocksEngine {
             self.db
                 .compact_range_cf_opt(family, None::<&[u8]>, None::<&[u8]>, &options);
         }
-        // The call itself does not say how it went.
+        // The call itself returns no status.
         if errors()? != before {
             return Err(StoreError::Engine {
-                doing: "compact",
-                source: "the file LOG in the database folder says why".into(),
+                operation: "compact",
+                source: "see the file LOG in the database directory".into(),
             });
         }
         Ok(())
@@ -296,7 +298,7 @@ impl StateEngine for RocksEngine {
         items.seek(&from.key);
         // Each iterator over the unsorted memtable of `tip` sorts a copy of it: use few, long iterators.
         let budget = match from.family {
-            Family::Tip => budget.max(TIP_SLICE),
+            Family::Tip => budget.max(MIN_TIP_VERIFY_BYTES),
             _ => budget,
         };
         let mut bytes = 0;
@@ -326,8 +328,8 @@ impl StateEngine for RocksEngine {
     }
 
     fn size(&self) -> u64 {
-        // Only the newest version of the tree counts: a replaced file stays while a read needs it, and would make the
-        // size jump to twice the real one. Flushed memtables do not count either.
+        // Only live SST files count: a replaced file stays while a read needs it, and would double the reported size.
+        // Flushed memtables do not count either.
         self.sum(properties::LIVE_SST_FILES_SIZE) + self.sum(properties::CUR_SIZE_ALL_MEM_TABLES)
     }
 
@@ -366,22 +368,21 @@ impl StateEngine for RocksEngine {
     }
 }
 
-/// Reads from the files alone which state the database in a folder holds. Changes nothing there.
+/// Reads the snapshot metadata from the files of a database, without changing them.
 ///
-/// A table that is missing or has the wrong length is an error, too: RocksDB itself would notice only when it reads
-/// from that table.
-pub(crate) fn name_in(folder: &Path) -> Result<Option<SnapshotName>, StoreError> {
+/// Also fails if an SST file is missing or has the wrong length, which RocksDB would notice only when reading it.
+pub(crate) fn read_snapshot_meta(dir: &Path) -> Result<Option<SnapshotMeta>, StoreError> {
     let options = RocksOptions {
         block_cache_bytes: 1 << 20,
         // Only one value is read: not every table has to be opened for it.
         open_files: Some(16),
         ..RocksOptions::default()
     };
-    let engine = RocksEngine::open_read_only(folder, &options)?;
+    let engine = RocksEngine::open_read_only_with(dir, &options)?;
     let tables = engine.db.live_files();
     for table in tables.map_err(|error| engine_error("list its tables", error))? {
-        // RocksDB's names have a separator before them.
-        let path = folder.join(table.name.trim_start_matches('/'));
+        // RocksDB's file names start with a separator.
+        let path = dir.join(table.name.trim_start_matches('/'));
         let found = std::fs::metadata(&path).map(|found| found.len());
         if found.as_ref().ok() != Some(&(table.size as u64)) {
             return Err(StoreError::Corrupt {
@@ -390,18 +391,18 @@ pub(crate) fn name_in(folder: &Path) -> Result<Option<SnapshotName>, StoreError>
             });
         }
     }
-    snapshot::current(&engine)
+    super::meta::current(&engine)
 }
 
-/// Makes a filter for each compaction.
-struct Filters(Arc<AtomicI64>);
+/// Creates a filter for each compaction.
+struct FilterFactory(Arc<AtomicI64>);
 
-/// Drops the versions that the horizon gave up when the compaction began.
+/// Drops the versions that were below the horizon when the compaction started.
 struct Filter(Retention);
 
-const FILTER: &CStr = c"holdfast.retention";
+const FILTER_NAME: &CStr = c"holdfast.retention";
 
-impl CompactionFilterFactory for Filters {
+impl CompactionFilterFactory for FilterFactory {
     type Filter = Filter;
 
     fn create(&mut self, _: CompactionFilterContext) -> Filter {
@@ -409,7 +410,7 @@ impl CompactionFilterFactory for Filters {
     }
 
     fn name(&self) -> &CStr {
-        FILTER
+        FILTER_NAME
     }
 }
 
@@ -423,7 +424,7 @@ impl CompactionFilter for Filter {
     }
 
     fn name(&self) -> &CStr {
-        FILTER
+        FILTER_NAME
     }
 }
 
@@ -436,10 +437,10 @@ fn database_options(options: &RocksOptions) -> Options {
     database.set_max_background_jobs(options.background_jobs);
     database.set_bytes_per_sync(1 << 20);
     database.set_max_open_files(options.open_files.unwrap_or(-1));
-    // One thread writes, seldom two: letting writers share the memtable would only cost time.
+    // There is one writer, rarely two: concurrent memtable writes would only add overhead.
     database.set_allow_concurrent_memtable_write(false);
     database.set_enable_write_thread_adaptive_yield(false);
-    // No statistics are read; gathering them slows the start and adds timer threads.
+    // No statistics are read; collecting them slows the start and adds timer threads.
     database.set_skip_stats_update_on_db_open(true);
     database.set_stats_dump_period_sec(0);
     database.set_stats_persist_period_sec(0);
@@ -447,7 +448,7 @@ fn database_options(options: &RocksOptions) -> Options {
     database.set_keep_log_file_num(3);
     database.set_max_log_file_size(4 << 20);
     database.set_max_manifest_file_size(16 << 20);
-    // Each start makes a new manifest: it must not take 4 MiB on a disk that is nearly full.
+    // Each start creates a new manifest, which must not preallocate 4 MiB on a nearly full disk.
     database.set_manifest_preallocation_size(64 << 10);
     database
 }
@@ -470,16 +471,20 @@ fn family_options(family: Family, options: &RocksOptions, block_cache: &Cache) -
     let mut settings = Options::default();
     settings.set_block_based_table_factory(&table);
     if family == Family::Tip {
-        // Written with every put, but read only at the start: appending saves 1 us a put over a sorted insert.
+        // Written with every put but read only at startup: appending saves 1 us per put over a sorted insert.
         settings.set_memtable_factory(MemtableFactory::Vector);
     }
     if matches!(family, Family::Kv | Family::Tip) {
-        // Many deletions in a row slow down each scan over them: a file with such a stretch is rewritten soon.
-        settings.add_compact_on_deletion_collector_factory(DELETIONS_WINDOW, DELETIONS, 0.0);
+        // Runs of deletions slow down every scan over them, so such files are compacted early.
+        settings.add_compact_on_deletion_collector_factory(
+            DELETIONS_WINDOW,
+            DELETIONS_TRIGGER,
+            0.0,
+        );
     }
     settings.set_write_buffer_size(options.memtable_bytes / 2);
     settings.set_max_write_buffer_number(4);
-    // Young files are rewritten soon; compressing them would be wasted.
+    // Files in the top levels are soon compacted again; compressing them would be wasted work.
     let mut compression = [DBCompressionType::Lz4; 7];
     compression[..2].fill(DBCompressionType::None);
     settings.set_compression_per_level(&compression);
@@ -492,7 +497,7 @@ fn family_options(family: Family, options: &RocksOptions, block_cache: &Cache) -
     settings
 }
 
-fn engine_error(doing: &'static str, error: rocksdb::Error) -> StoreError {
+fn engine_error(operation: &'static str, error: rocksdb::Error) -> StoreError {
     match error.kind() {
         ErrorKind::Corruption => {
             let detail = error.into_string();
@@ -501,30 +506,30 @@ fn engine_error(doing: &'static str, error: rocksdb::Error) -> StoreError {
                 detail,
             }
         }
-        // After a failed flush RocksDB refuses writes until a flush succeeds, which it tries by itself every few
-        // seconds. A refused write was not taken, and what could not be flushed stays in memory. RocksDB also says
-        // "incomplete" if all its memtables were full.
+        // After a failed flush RocksDB rejects writes until a flush succeeds, which it retries every few seconds. A
+        // rejected write has no effect, and unflushed data stays in memory. RocksDB also returns `Incomplete` if all
+        // its memtables are full.
         ErrorKind::IOError | ErrorKind::Incomplete if error.as_ref().contains(NO_SPACE) => {
             StoreError::OutOfSpace {
-                doing,
+                operation,
                 source: Box::new(error),
             }
         }
         _ => StoreError::Engine {
-            doing,
+            operation,
             source: Box::new(error),
         },
     }
 }
 
-/// The system's ENOSPC in the text of RocksDB's message: there is no error code for it here.
+/// ENOSPC as it appears in RocksDB's messages; the bindings expose no error code for it.
 const NO_SPACE: &str = "No space left on device";
 
-fn open_error(error: rocksdb::Error, folder: &Path) -> StoreError {
+fn open_error(error: rocksdb::Error, dir: &Path) -> StoreError {
     let text = error.as_ref();
     if text.contains("lock file") || text.contains("lock hold by current process") {
         return StoreError::Locked {
-            folder: PathBuf::from(folder),
+            dir: PathBuf::from(dir),
         };
     }
     if text.contains("No such file or directory") {
@@ -537,18 +542,18 @@ fn open_error(error: rocksdb::Error, folder: &Path) -> StoreError {
     engine_error("open the database", error)
 }
 
-/// Refuses a folder with tables but without `CURRENT`: RocksDB would make an empty database there and remove the
-/// tables. It writes tables only after `CURRENT` is durable, so that file was lost.
-fn refuse_lost_current(folder: &Path) -> Result<(), StoreError> {
-    let current = folder.join("CURRENT");
+/// Rejects a directory with SST files but no `CURRENT`: RocksDB would create an empty database there and delete them.
+/// It writes SST files only after `CURRENT` is durable, so that file was lost.
+fn check_current_exists(dir: &Path) -> Result<(), StoreError> {
+    let current = dir.join("CURRENT");
     let failed = |source: std::io::Error| StoreError::Engine {
-        doing: "look into its folder",
+        operation: "read its directory",
         source: Box::new(source),
     };
-    if !folder.exists() || current.try_exists().map_err(failed)? {
+    if !dir.exists() || current.try_exists().map_err(failed)? {
         return Ok(());
     }
-    for entry in std::fs::read_dir(folder).map_err(failed)? {
+    for entry in std::fs::read_dir(dir).map_err(failed)? {
         let name = entry.map_err(failed)?.file_name();
         if Path::new(&name)
             .extension()
@@ -566,7 +571,7 @@ fn refuse_lost_current(folder: &Path) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// The file that RocksDB's message names.
+/// Extracts the file name from a RocksDB error message.
 fn file_in(message: &str) -> Option<String> {
     let is_file = |word: &&str| {
         word.ends_with(".sst") || word.contains("MANIFEST-") || word.ends_with("CURRENT")

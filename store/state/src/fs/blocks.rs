@@ -1,14 +1,14 @@
-//! Bytes for a disk that takes them straight from memory: aligned, and padded to whole blocks.
+//! Buffers for direct I/O: aligned, and padded to whole blocks.
 
 use std::ops::{Deref, DerefMut};
 
-/// Offset, length and memory address of a direct write are multiples of this. No disk in use asks for more.
+/// Offset, length and memory address of a direct write are multiples of this. No common disk requires more.
 pub const BLOCK: usize = 4096;
 
-/// A growing buffer whose first byte stands at a multiple of [`BLOCK`] in memory.
+/// A growable buffer that is aligned to [`BLOCK`] in memory.
 #[derive(Debug, Default)]
 pub struct Blocks {
-    /// The content, behind `start` bytes that align it.
+    /// The content, after `start` bytes of alignment padding.
     bytes: Vec<u8>,
     start: usize,
 }
@@ -30,23 +30,23 @@ impl Blocks {
 
     /// Appends bytes.
     pub fn extend_from_slice(&mut self, more: &[u8]) {
-        self.make_room(more.len());
+        self.reserve(more.len());
         self.bytes.extend_from_slice(more);
     }
 
     /// Appends zeros up to the end of the block.
     pub fn pad(&mut self) {
         let padded = self.len().next_multiple_of(BLOCK);
-        self.make_room(padded - self.len());
+        self.reserve(padded - self.len());
         self.bytes.resize(self.start + padded, 0);
     }
 
-    /// Forgets what follows the first `len` bytes.
+    /// Shortens the buffer to `len` bytes.
     pub fn truncate(&mut self, len: usize) {
         self.bytes.truncate(self.start + len);
     }
 
-    /// Moves the bytes from `from` on, a multiple of a block, to the front, and gives back memory beyond `kept` bytes.
+    /// Moves the bytes from `from` (a multiple of the block size) to the front, and frees capacity beyond `kept`.
     pub fn keep_from(&mut self, from: usize, kept: usize) {
         if self.bytes.capacity() > kept + 2 * BLOCK {
             let mut smaller = Self::with_capacity(self.len() - from);
@@ -59,8 +59,8 @@ impl Blocks {
         }
     }
 
-    /// Never lets the vector grow by itself: the allocator could move it to another alignment.
-    fn make_room(&mut self, more: usize) {
+    /// Reserves capacity. The vector must never grow by itself: reallocation could break the alignment.
+    fn reserve(&mut self, more: usize) {
         let needed = self.bytes.len() + more;
         if needed > self.bytes.capacity() {
             let mut larger = Self::with_capacity(needed.max(2 * self.bytes.capacity()));
@@ -84,8 +84,8 @@ impl DerefMut for Blocks {
     }
 }
 
-/// Whether these bytes can be written there directly.
-pub(super) fn is_whole(offset: u64, bytes: &[u8]) -> bool {
+/// Returns whether a write is aligned for direct I/O.
+pub(super) fn is_aligned(offset: u64, bytes: &[u8]) -> bool {
     offset.is_multiple_of(BLOCK as u64)
         && bytes.len().is_multiple_of(BLOCK)
         && bytes.as_ptr().align_offset(BLOCK) == 0
@@ -106,7 +106,7 @@ mod tests {
             if round % 3 == 0 {
                 blocks.pad();
                 expected.resize(expected.len().next_multiple_of(BLOCK), 0);
-                assert!(blocks.is_empty() || is_whole(0, &blocks));
+                assert!(blocks.is_empty() || is_aligned(0, &blocks));
             }
             if round % 7 == 0 {
                 let from = expected.len() / 2 / BLOCK * BLOCK;
@@ -123,11 +123,11 @@ mod tests {
     }
 
     #[test]
-    fn a_write_is_whole_only_if_offset_length_and_memory_are_aligned() {
+    fn a_write_is_aligned_only_if_offset_length_and_memory_are_aligned() {
         let blocks = Blocks::zeros(3 * BLOCK);
-        assert!(is_whole(8192, &blocks[BLOCK..]));
-        assert!(!is_whole(8191, &blocks));
-        assert!(!is_whole(0, &blocks[..BLOCK - 1]));
-        assert!(!is_whole(0, &blocks[1..=BLOCK]));
+        assert!(is_aligned(8192, &blocks[BLOCK..]));
+        assert!(!is_aligned(8191, &blocks));
+        assert!(!is_aligned(0, &blocks[..BLOCK - 1]));
+        assert!(!is_aligned(0, &blocks[1..=BLOCK]));
     }
 }

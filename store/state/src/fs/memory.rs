@@ -1,4 +1,4 @@
-//! A folder in memory, for nodes that write nothing to a disk. It never fails; `sim` has one that does.
+//! An in-memory directory for diskless nodes. It never fails; see `sim` for fault injection.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, RwLock};
 
-use super::sim::in_memory;
+use super::sim::to_usize;
 use super::{WalFile, WalFs};
 
-/// A folder in memory.
+/// A directory in memory.
 #[derive(Default)]
 pub struct MemoryFs {
     files: Mutex<BTreeMap<String, Arc<MemoryFile>>>,
@@ -77,14 +77,14 @@ impl WalFile for MemoryFile {
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
         let bytes = self.0.read();
-        let rest = bytes.get(in_memory(offset)?..).unwrap_or_default();
+        let rest = bytes.get(to_usize(offset)?..).unwrap_or_default();
         let count = rest.len().min(buffer.len());
         buffer[..count].copy_from_slice(&rest[..count]);
         Ok(count)
     }
 
     fn write_at(&self, offset: u64, new: &[u8]) -> io::Result<()> {
-        let start = in_memory(offset)?;
+        let start = to_usize(offset)?;
         let end = start + new.len();
         let mut bytes = self.0.write();
         Self::grow(&mut bytes, end);
@@ -93,7 +93,7 @@ impl WalFile for MemoryFile {
     }
 
     fn preallocate(&self, size: u64) -> io::Result<()> {
-        Self::grow(&mut self.0.write(), in_memory(size)?);
+        Self::grow(&mut self.0.write(), to_usize(size)?);
         Ok(())
     }
 
@@ -108,17 +108,17 @@ mod tests {
 
     #[test]
     fn files_are_found_by_name_and_a_removed_file_can_be_read_to_its_end() -> io::Result<()> {
-        let folder = MemoryFs::default();
-        let file = folder.create("a")?;
-        assert!(folder.create("a").is_err());
+        let dir = MemoryFs::default();
+        let file = dir.create("a")?;
+        assert!(dir.create("a").is_err());
         file.preallocate(4)?;
         file.write_at(2, b"four")?;
-        folder.rename("a", "b")?;
-        assert!(folder.open("a").is_err() && folder.rename("a", "c").is_err());
-        assert_eq!(folder.list()?, ["b"]);
-        let again = folder.open("b")?;
-        folder.remove("b")?;
-        assert!(folder.remove("b").is_err());
+        dir.rename("a", "b")?;
+        assert!(dir.open("a").is_err() && dir.rename("a", "c").is_err());
+        assert_eq!(dir.list()?, ["b"]);
+        let again = dir.open("b")?;
+        dir.remove("b")?;
+        assert!(dir.remove("b").is_err());
         let mut found = [9; 8];
         assert_eq!((again.size()?, again.read_at(1, &mut found)?), (6, 5));
         assert_eq!(found, *b"\0four\x09\x09\x09");

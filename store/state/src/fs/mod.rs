@@ -1,11 +1,10 @@
-//! The file layer below the raft log: one folder of files, real or simulated.
+//! The file system below the WAL: one directory, real or simulated.
 //!
-//! It is a trait so that the simulation can lose unsynced bytes, tear a write, flip bits and fail a sync, and so
-//! that the server can time syncs ([`observed`]) while the store itself reads no clock. The contract is that
-//! of a POSIX file system, no more:
+//! It is a trait so that the simulation can lose unsynced bytes, tear writes, flip bits and fail syncs, and so that the
+//! server can time syncs ([`observed`]) while this crate reads no clock. It guarantees no more than POSIX:
 //! - written bytes are durable only after [`WalFile::sync_data`]; until then any subset of sectors may survive;
 //! - created, renamed and removed names are durable only after [`WalFs::sync_dir`];
-//! - after a failed sync nothing is known about the bytes: the caller must not sync again and go on.
+//! - after a failed sync the data is in an unknown state: the caller must not retry the sync and continue.
 
 mod blocks;
 mod memory;
@@ -20,21 +19,21 @@ pub use memory::MemoryFs;
 pub use real::RealFs;
 pub use sim::{InDoubt, SimFs};
 
-/// One folder.
+/// One directory.
 pub trait WalFs: Send + Sync {
     /// The names of all files, in any order.
     fn list(&self) -> io::Result<Vec<String>>;
-    /// Makes an empty file; fails if the name exists.
+    /// Creates an empty file; fails if the name exists.
     fn create(&self, name: &str) -> io::Result<Arc<dyn WalFile>>;
     /// Opens a file that exists.
     fn open(&self, name: &str) -> io::Result<Arc<dyn WalFile>>;
-    /// Gives a file another name, replacing a file of that name.
+    /// Renames a file, replacing the target if it exists.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
     /// Removes a name. A file that is open can still be read.
     fn remove(&self, name: &str) -> io::Result<()>;
     /// Makes all creations, renames and removals so far durable.
     fn sync_dir(&self) -> io::Result<()>;
-    /// The name for messages to people: the whole path.
+    /// Returns the full path of a file, for messages.
     fn describe(&self, name: &str) -> String;
 }
 
@@ -46,7 +45,7 @@ pub trait WalFile: Send + Sync {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize>;
     /// Writes all of `bytes`, growing the file when they reach beyond its end.
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
-    /// Reserves space and sets the length; new bytes read as zero. May be a mere hint about space.
+    /// Preallocates space and sets the length; new bytes read as zero. The allocation may be only a hint.
     fn preallocate(&self, size: u64) -> io::Result<()>;
     /// Makes everything written so far durable, with the length.
     fn sync_data(&self) -> io::Result<()>;
@@ -57,24 +56,24 @@ pub trait WalFile: Send + Sync {
     }
 }
 
-/// Runs a sync and returns its result. It may do anything before and after the sync, such as take the time.
-pub type AroundSync = dyn Fn(&mut dyn FnMut() -> io::Result<()>) -> io::Result<()> + Send + Sync;
+/// A hook that runs a sync and returns its result, for example to time it.
+pub type SyncHook = dyn Fn(&mut dyn FnMut() -> io::Result<()>) -> io::Result<()> + Send + Sync;
 
-/// Wraps a folder so that `around` runs every sync of an *opened* file, together with the write that belongs to it:
-/// past the page cache, the write takes time, too. Files being created are left out: the log fills its next segment in
-/// the background, and those syncs would hide the ones that writes wait for.
-pub fn observed(inner: Arc<dyn WalFs>, around: Arc<AroundSync>) -> Arc<dyn WalFs> {
+/// Wraps a directory so that `around` runs every sync of an *opened* file, together with its write: with direct I/O the
+/// write takes time, too. Files being created are excluded: the WAL preallocates its next segment in the background,
+/// and those syncs would mask the ones that writes wait for.
+pub fn observed(inner: Arc<dyn WalFs>, around: Arc<SyncHook>) -> Arc<dyn WalFs> {
     Arc::new(ObservedFs { inner, around })
 }
 
 struct ObservedFs {
     inner: Arc<dyn WalFs>,
-    around: Arc<AroundSync>,
+    around: Arc<SyncHook>,
 }
 
 struct ObservedFile {
     inner: Arc<dyn WalFile>,
-    around: Arc<AroundSync>,
+    around: Arc<SyncHook>,
 }
 
 impl WalFs for ObservedFs {

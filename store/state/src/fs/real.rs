@@ -1,4 +1,4 @@
-//! A folder of the operating system.
+//! The real file system.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -9,21 +9,21 @@ use std::sync::Arc;
 use rustix::fs::{FallocateFlags, OFlags, fallocate};
 use rustix::io::Errno;
 
-use super::blocks::is_whole;
+use super::blocks::is_aligned;
 use super::{WalFile, WalFs};
 
-/// A folder of the operating system.
+/// A directory on the real file system.
 #[derive(Debug)]
 pub struct RealFs {
-    folder: PathBuf,
+    dir: PathBuf,
     is_direct: bool,
 }
 
 impl RealFs {
-    /// The folder must exist.
-    pub fn new(folder: impl Into<PathBuf>) -> Self {
+    /// Uses the given directory, which must exist.
+    pub fn new(dir: impl Into<PathBuf>) -> Self {
         Self {
-            folder: folder.into(),
+            dir: dir.into(),
             is_direct: true,
         }
     }
@@ -36,7 +36,7 @@ impl RealFs {
     }
 
     fn file(&self, options: &OpenOptions, name: &str) -> io::Result<Arc<dyn WalFile>> {
-        let path = self.folder.join(name);
+        let path = self.dir.join(name);
         let file = options.open(&path)?;
         let direct = if self.is_direct {
             open_direct(&path)?
@@ -50,7 +50,7 @@ impl RealFs {
 impl WalFs for RealFs {
     fn list(&self) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
-        for entry in std::fs::read_dir(&self.folder)? {
+        for entry in std::fs::read_dir(&self.dir)? {
             // A name that is not UTF-8 is not one of ours.
             if let Ok(name) = entry?.file_name().into_string() {
                 names.push(name);
@@ -72,31 +72,31 @@ impl WalFs for RealFs {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        std::fs::rename(self.folder.join(from), self.folder.join(to))
+        std::fs::rename(self.dir.join(from), self.dir.join(to))
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        std::fs::remove_file(self.folder.join(name))
+        std::fs::remove_file(self.dir.join(name))
     }
 
     fn sync_dir(&self) -> io::Result<()> {
-        File::open(&self.folder)?.sync_all()
+        File::open(&self.dir)?.sync_all()
     }
 
     fn describe(&self, name: &str) -> String {
-        self.folder.join(name).display().to_string()
+        self.dir.join(name).display().to_string()
     }
 }
 
-/// Whole blocks are written past the page cache: timed by itself, a batch of 300 bytes is durable in 49 us instead of
-/// 63, and costs 13 us of CPU instead of 31. All else goes through the cache; the kernel keeps the two in step.
+/// Writes whole blocks with direct I/O: in a microbenchmark, a 300-byte batch is durable in 49 us instead of 63, and
+/// costs 13 us of CPU instead of 31. Everything else uses the page cache; the kernel keeps the two coherent.
 struct RealFile {
     file: File,
-    /// None if the file system has no direct writes, or they are not wanted.
+    /// `None` if direct I/O is unsupported or disabled.
     direct: Option<File>,
 }
 
-/// Opens a file a second time, to write past the page cache, if its file system can.
+/// Opens a second handle for direct I/O, if the file system supports it.
 fn open_direct(path: &Path) -> io::Result<Option<File>> {
     let mut options = OpenOptions::new();
     let flag = OFlags::DIRECT.bits().cast_signed();
@@ -107,7 +107,7 @@ fn open_direct(path: &Path) -> io::Result<Option<File>> {
     }
 }
 
-/// Whether a file system answers that it cannot write directly, or not in such blocks.
+/// Returns whether an error means that direct I/O, or this block size, is unsupported.
 fn is_not_direct(error: &io::Error) -> bool {
     [Errno::INVAL, Errno::OPNOTSUPP]
         .iter()
@@ -137,7 +137,7 @@ impl WalFile for RealFile {
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         if let Some(direct) = &self.direct
-            && is_whole(offset, bytes)
+            && is_aligned(offset, bytes)
         {
             match direct.write_all_at(bytes, offset) {
                 Err(error) if is_not_direct(&error) => {}
@@ -149,7 +149,7 @@ impl WalFile for RealFile {
 
     fn preallocate(&self, size: u64) -> io::Result<()> {
         match fallocate(&self.file, FallocateFlags::empty(), 0, size) {
-            // A file system without fallocate still gets its zeros from the caller, who writes them anyway.
+            // Without fallocate, the space is still allocated when the caller writes zeros.
             Err(Errno::OPNOTSUPP | Errno::NOSYS) => self.file.set_len(size),
             Err(error) => Err(error.into()),
             Ok(()) => Ok(()),
@@ -168,9 +168,9 @@ mod tests {
 
     #[test]
     fn direct_and_cached_reads_and_writes_see_the_same_data() -> io::Result<()> {
-        let folder = tempfile::tempdir()?;
-        let direct = RealFs::new(folder.path());
-        let cached = RealFs::new(folder.path()).without_direct_writes();
+        let dir = tempfile::tempdir()?;
+        let direct = RealFs::new(dir.path());
+        let cached = RealFs::new(dir.path()).without_direct_writes();
         let (writer, other) = (direct.create("log")?, cached.open("log")?);
         writer.preallocate(16 * BLOCK as u64)?;
         let mut expected = vec![0; 16 * BLOCK];
@@ -195,7 +195,7 @@ mod tests {
                 expected[at + 5..at + 5 + 777].copy_from_slice(part);
             }
         }
-        // A write behind the end makes the file longer by whole blocks.
+        // A write after the end makes the file longer by whole blocks.
         writer.write_synced(16 * BLOCK as u64, &Blocks::zeros(BLOCK))?;
         assert_eq!(other.size()?, 17 * BLOCK as u64);
         assert_eq!(writer.read_at(0, &mut found)?, 16 * BLOCK);

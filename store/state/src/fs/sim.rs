@@ -1,6 +1,6 @@
-//! A disk in memory that fails on request, and whose crashes keep what a real one might have kept.
+//! A simulated disk with fault injection, whose crashes keep what a real disk might have kept.
 //!
-//! Everything it decides comes from its seed and the order of calls. Clones share one disk.
+//! Its behavior depends only on its seed and the order of calls. Clones share one disk.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,24 +10,24 @@ use parking_lot::Mutex;
 
 use super::{WalFile, WalFs};
 
-/// Bytes that a power cut keeps or loses as a whole.
+/// The unit that a power failure keeps or loses atomically.
 const SECTOR: usize = 512;
 
-/// Something that a power cut may keep or lose on its own: [`SimFs::crash_keeping`] asks about each.
+/// An unsynced change that a power failure may keep or lose independently; see [`SimFs::crash_keeping`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InDoubt {
-    /// A creation, renaming or removal of a file, numbered since the last sync of the folder.
+    /// A creation, renaming or removal of a file, numbered since the last sync of the directory.
     Name(usize),
     /// A sector of 512 bytes.
     Sector {
         /// The file, numbered as it was created.
         file: usize,
-        /// The sector's place in the file.
+        /// The index of the sector in the file.
         sector: usize,
     },
 }
 
-/// A simulated folder.
+/// A simulated directory.
 #[derive(Clone)]
 pub struct SimFs {
     disk: Arc<Mutex<Disk>>,
@@ -36,12 +36,12 @@ pub struct SimFs {
 struct Disk {
     random: u64,
     files: Vec<FileState>,
-    /// Names as running code sees them, and as a crash finds them.
+    /// The visible directory entries, followed by those that survive a crash.
     names: BTreeMap<String, usize>,
     durable_names: BTreeMap<String, usize>,
     unsynced_names: Vec<NameChange>,
-    /// Raised by each crash: handles of an earlier life are dead.
-    life: u64,
+    /// Incremented by each crash, which invalidates older handles.
+    generation: u64,
     faults: Faults,
     operations: u64,
 }
@@ -50,11 +50,11 @@ struct Disk {
 struct FileState {
     bytes: Vec<u8>,
     durable_size: usize,
-    /// What unsynced sectors held at the last sync.
+    /// The contents of unsynced sectors as of the last sync.
     unsynced: BTreeMap<usize, Vec<u8>>,
-    /// The same for sectors whose sync failed. The kernel takes them for clean: they are read back as written, but only
-    /// writing them again gets them to the disk.
-    doubtful: BTreeMap<usize, Vec<u8>>,
+    /// The same for sectors whose sync failed. The kernel considers them clean: they read back as written, but reach
+    /// the disk only if they are written again.
+    sync_failed: BTreeMap<usize, Vec<u8>>,
 }
 
 #[derive(Clone)]
@@ -68,7 +68,7 @@ enum NameChange {
 struct Faults {
     /// How many more syncs succeed before one fails.
     sync_failure_after: Option<u64>,
-    /// How many more changing operations happen before the machine is dead.
+    /// How many more mutating operations succeed before the power fails.
     power_cut_after: Option<u64>,
     unreadable: Option<String>,
     capacity: Option<usize>,
@@ -84,23 +84,23 @@ impl SimFs {
                 names: BTreeMap::new(),
                 durable_names: BTreeMap::new(),
                 unsynced_names: Vec::new(),
-                life: 0,
+                generation: 0,
                 faults: Faults::default(),
                 operations: 0,
             })),
         }
     }
 
-    /// Cuts the power and gives it back: a random subset of unsynced sectors survives, in no order, and so does a
-    /// random subset of unsynced names. Open handles fail from now on; faults asked for earlier are gone.
+    /// Simulates a power failure: a random subset of unsynced sectors and directory entries survives. Invalidates open
+    /// handles and clears injected faults.
     pub fn crash(&self) {
         let mut random = self.disk.lock().random;
         let mut of_file = (usize::MAX, 0);
         self.crash_keeping(|in_doubt| match in_doubt {
             InDoubt::Name(_) => next_random(&mut random).is_multiple_of(2),
             InDoubt::Sector { file, .. } => {
-                // Each file has its own chance, from "nothing reached the disk" to "everything did": one chance for all
-                // sectors would hardly ever show the extremes.
+                // Each file has its own probability, from "nothing reached the disk" to "everything did": a single
+                // probability for all sectors would hardly ever produce the extremes.
                 if of_file.0 != file {
                     of_file = (file, next_random(&mut random) % 5);
                 }
@@ -110,12 +110,12 @@ impl SimFs {
         self.disk.lock().random = random;
     }
 
-    /// As [`SimFs::crash`], keeping what `is_kept` says. It is asked about everything [`SimFs::in_doubt`] lists,
-    /// in that order.
+    /// Like [`SimFs::crash`], but keeps the changes for which `is_kept` returns true. It is called for each element of
+    /// [`SimFs::in_doubt`], in order.
     pub fn crash_keeping(&self, mut is_kept: impl FnMut(InDoubt) -> bool) {
         let mut disk = self.disk.lock();
         let disk = &mut *disk;
-        disk.life += 1;
+        disk.generation += 1;
         disk.faults = Faults {
             capacity: disk.faults.capacity,
             ..Faults::default()
@@ -134,12 +134,16 @@ impl SimFs {
         }
     }
 
-    /// What is not synced: a power cut at this moment keeps any subset of it.
+    /// Returns the unsynced changes. A power failure now keeps any subset of them.
     pub fn in_doubt(&self) -> Vec<InDoubt> {
         let disk = self.disk.lock();
         let mut found: Vec<_> = (0..disk.unsynced_names.len()).map(InDoubt::Name).collect();
         for (nth, file) in disk.files.iter().enumerate() {
-            let mut sectors: Vec<_> = file.unsynced.keys().chain(file.doubtful.keys()).collect();
+            let mut sectors: Vec<_> = file
+                .unsynced
+                .keys()
+                .chain(file.sync_failed.keys())
+                .collect();
             sectors.sort_unstable();
             sectors.dedup();
             let sectors = sectors.into_iter();
@@ -148,11 +152,11 @@ impl SimFs {
         found
     }
 
-    /// Kills the process, not the machine: what was written is still read, synced or not. Open handles fail from
-    /// now on; faults asked for earlier are gone.
+    /// Simulates a process crash: all writes stay visible, synced or not. Invalidates open handles and clears injected
+    /// faults.
     pub fn restart(&self) {
         let mut disk = self.disk.lock();
-        disk.life += 1;
+        disk.generation += 1;
         disk.faults = Faults {
             capacity: disk.faults.capacity,
             ..Faults::default()
@@ -171,12 +175,12 @@ impl SimFs {
         self.disk.lock().faults.power_cut_after = Some(operations);
     }
 
-    /// Makes every read of this file fail, or none.
+    /// Makes every read of this file fail; `None` clears the fault.
     pub fn make_unreadable(&self, name: Option<&str>) {
         self.disk.lock().faults.unreadable = name.map(str::to_owned);
     }
 
-    /// Bounds the bytes of all files together; beyond, writes fail with "no space left".
+    /// Limits the total size of all files. Writes beyond it fail with `StorageFull`.
     pub fn set_capacity(&self, bytes: Option<usize>) {
         self.disk.lock().faults.capacity = bytes;
     }
@@ -194,7 +198,7 @@ impl SimFs {
         let sector = offset / SECTOR;
         for old in [
             file.unsynced.get_mut(&sector),
-            file.doubtful.get_mut(&sector),
+            file.sync_failed.get_mut(&sector),
         ]
         .into_iter()
         .flatten()
@@ -214,7 +218,7 @@ impl SimFs {
         file.bytes.truncate(size);
         file.durable_size = file.durable_size.min(size);
         file.unsynced.retain(|sector, _| sector * SECTOR < size);
-        file.doubtful.retain(|sector, _| sector * SECTOR < size);
+        file.sync_failed.retain(|sector, _| sector * SECTOR < size);
         Ok(())
     }
 
@@ -225,12 +229,12 @@ impl SimFs {
         Ok(disk.files[id].bytes.clone())
     }
 
-    /// How many writes, syncs and changes of names there were.
+    /// The number of writes, syncs and directory changes so far.
     pub fn operations(&self) -> u64 {
         self.disk.lock().operations
     }
 
-    /// A copy that shares nothing with this disk; what is not synced here is not synced there.
+    /// Returns an independent copy, including which changes are unsynced.
     pub fn duplicate(&self) -> Self {
         let disk = self.disk.lock();
         let copy = Self::new(disk.random);
@@ -244,7 +248,7 @@ impl SimFs {
         copy
     }
 
-    /// A copy that shares nothing with this disk, everything on it durable.
+    /// Returns an independent copy in which everything is durable.
     pub fn fork(&self, seed: u64) -> Self {
         let disk = self.disk.lock();
         let files = disk.files.iter().map(|file| FileState {
@@ -271,13 +275,13 @@ impl Disk {
             .ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
-    /// Counts an operation that changes something, and refuses it when the machine is dead.
+    /// Counts a mutating operation, and fails it if the power is off.
     fn change(&mut self) -> io::Result<()> {
-        if let Some(left) = &mut self.faults.power_cut_after {
-            if *left == 0 {
+        if let Some(remaining) = &mut self.faults.power_cut_after {
+            if *remaining == 0 {
                 return Err(io::Error::other("the power is off (simulated)"));
             }
-            *left -= 1;
+            *remaining -= 1;
         }
         self.operations += 1;
         Ok(())
@@ -319,7 +323,7 @@ impl FileState {
             );
             let (from, to) = (start.max(offset), end.min(offset + bytes.len()));
             let is_in_doubt =
-                self.unsynced.contains_key(&sector) || self.doubtful.contains_key(&sector);
+                self.unsynced.contains_key(&sector) || self.sync_failed.contains_key(&sector);
             if !is_in_doubt
                 && end <= self.durable_size
                 && self.bytes[from..to] == bytes[from - offset..to - offset]
@@ -327,9 +331,9 @@ impl FileState {
                 // Whether this sector is kept or lost, its content is the same.
                 continue;
             }
-            let doubtful = self.doubtful.remove(&sector);
+            let sync_failed = self.sync_failed.remove(&sector);
             self.unsynced.entry(sector).or_insert_with(|| {
-                let mut old = doubtful.unwrap_or_else(|| self.bytes[start..end].to_vec());
+                let mut old = sync_failed.unwrap_or_else(|| self.bytes[start..end].to_vec());
                 old.resize(SECTOR, 0);
                 old
             });
@@ -344,14 +348,14 @@ impl FileState {
 
     fn fail_sync(&mut self) {
         for (sector, old) in std::mem::take(&mut self.unsynced) {
-            self.doubtful.entry(sector).or_insert(old);
+            self.sync_failed.entry(sector).or_insert(old);
         }
     }
 
     fn lose_unsynced(&mut self, mut is_kept: impl FnMut(usize) -> bool) {
         let mut size = self.durable_size;
         let mut in_doubt = std::mem::take(&mut self.unsynced);
-        in_doubt.append(&mut self.doubtful);
+        in_doubt.append(&mut self.sync_failed);
         for (sector, old) in in_doubt {
             let (start, end) = (
                 sector * SECTOR,
@@ -383,7 +387,7 @@ fn apply_name_change(names: &mut BTreeMap<String, usize>, change: NameChange) {
     }
 }
 
-/// SplitMix64: small, and the same on every machine.
+/// SplitMix64: small and portable.
 fn next_random(state: &mut u64) -> u64 {
     *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let mut mixed = *state;
@@ -392,7 +396,7 @@ fn next_random(state: &mut u64) -> u64 {
     mixed ^ (mixed >> 31)
 }
 
-pub(super) fn in_memory(offset: u64) -> io::Result<usize> {
+pub(super) fn to_usize(offset: u64) -> io::Result<usize> {
     usize::try_from(offset).map_err(|_| io::ErrorKind::FileTooLarge.into())
 }
 
@@ -412,7 +416,7 @@ impl WalFs for SimFs {
         Ok(Arc::new(SimFile {
             disk: Arc::clone(&self.disk),
             id,
-            life: disk.life,
+            generation: disk.generation,
         }))
     }
 
@@ -422,7 +426,7 @@ impl WalFs for SimFs {
         Ok(Arc::new(SimFile {
             disk: Arc::clone(&self.disk),
             id,
-            life: disk.life,
+            generation: disk.generation,
         }))
     }
 
@@ -455,12 +459,12 @@ impl WalFs for SimFs {
 struct SimFile {
     disk: Arc<Mutex<Disk>>,
     id: usize,
-    life: u64,
+    generation: u64,
 }
 
 impl SimFile {
     fn check_alive(&self, disk: &Disk) -> io::Result<()> {
-        if disk.life == self.life {
+        if disk.generation == self.generation {
             Ok(())
         } else {
             Err(io::Error::other("the file was open before a crash"))
@@ -487,7 +491,7 @@ impl WalFile for SimFile {
             return Err(io::Error::other("unreadable sector (simulated)"));
         }
         let bytes = &disk.files[self.id].bytes;
-        let start = in_memory(offset)?.min(bytes.len());
+        let start = to_usize(offset)?.min(bytes.len());
         let count = buffer.len().min(bytes.len() - start);
         buffer[..count].copy_from_slice(&bytes[start..start + count]);
         Ok(count)
@@ -497,7 +501,7 @@ impl WalFile for SimFile {
         let mut disk = self.disk.lock();
         self.check_alive(&disk)?;
         disk.change()?;
-        let offset = in_memory(offset)?;
+        let offset = to_usize(offset)?;
         disk.grow(self.id, offset + bytes.len())?;
         disk.files[self.id].write(offset, bytes);
         Ok(())
@@ -507,7 +511,7 @@ impl WalFile for SimFile {
         let mut disk = self.disk.lock();
         self.check_alive(&disk)?;
         disk.change()?;
-        disk.grow(self.id, in_memory(size)?)
+        disk.grow(self.id, to_usize(size)?)
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -520,7 +524,7 @@ impl WalFile for SimFile {
                 disk.files[self.id].fail_sync();
                 return Err(io::Error::other("sync failed (simulated)"));
             }
-            Some(left) => *left -= 1,
+            Some(remaining) => *remaining -= 1,
             None => {}
         }
         disk.files[self.id].sync();

@@ -1,27 +1,27 @@
-//! Compaction: moves the oldest readable revision, at once and on every member alike.
+//! Compaction: advances the oldest readable revision, immediately and identically on every member.
 //!
-//! What becomes unreadable is removed later, in the background, and on each member at its own pace.
+//! Each member garbage-collects the compacted revisions later, in the background.
 
 use holdfast_proto::etcd::etcdserverpb::{CompactionRequest, CompactionResponse};
 
 use super::writer::{Writer, header};
-use crate::types::response::Refusal;
+use crate::types::response::RequestError;
 
 impl Writer<'_> {
-    /// Checks and carries out a compaction.
+    /// Validates and applies a compaction.
     pub(crate) fn compact(
         &mut self,
         request: &CompactionRequest,
-    ) -> Result<CompactionResponse, Refusal> {
+    ) -> Result<CompactionResponse, RequestError> {
         let requested = request.revision;
         if requested <= self.compact_revision {
-            return Err(Refusal::Compacted {
+            return Err(RequestError::Compacted {
                 requested,
                 compacted: self.compact_revision,
             });
         }
         if requested > self.revision {
-            return Err(Refusal::FutureRevision {
+            return Err(RequestError::FutureRevision {
                 requested,
                 current: self.revision,
             });

@@ -2,35 +2,45 @@
 
 use holdfast_proto::etcd::etcdserverpb::{DeleteRangeRequest, DeleteRangeResponse};
 
-use super::range::{Selection, full};
+use super::range::{Selection, load_record};
 use super::writer::Writer;
 use crate::types::error::StoreError;
-use crate::types::record::Tip;
+use crate::types::record::IndexEntry;
 
 impl Writer<'_> {
-    /// Carries out a range delete, or nothing of it if there is no room for its answer.
+    /// Applies a range delete, or does nothing if its response would be too large.
     pub(crate) fn delete_range(
         &mut self,
         request: &DeleteRangeRequest,
     ) -> Result<DeleteRangeResponse, StoreError> {
-        let tips: Vec<Tip> = match Selection::new(&request.key, &request.range_end) {
-            Selection::Key(key) => self.twin.working().get(key).cloned().into_iter().collect(),
+        let entries: Vec<IndexEntry> = match Selection::new(&request.key, &request.range_end) {
+            Selection::Key(key) => self
+                .indexes
+                .working()
+                .get(key)
+                .cloned()
+                .into_iter()
+                .collect(),
             Selection::Interval(interval) => {
-                self.twin.working().range(&interval).cloned().collect()
+                self.indexes.working().range(&interval).cloned().collect()
             }
         };
-        if request.prev_kv && !self.room.fits(tips.iter().map(Tip::encoded_len)) {
-            // The caller refuses the whole command.
+        if request.prev_kv
+            && !self
+                .budget
+                .fits(entries.iter().map(IndexEntry::encoded_len))
+        {
+            // The caller rejects the whole command.
             return Ok(DeleteRangeResponse::default());
         }
         let mut prev_kvs = Vec::new();
-        for tip in &tips {
-            if request.prev_kv && self.room.take(tip.encoded_len()) && self.room.is_wanted {
-                prev_kvs.push(full(self.engine, tip)?.to_key_value());
+        for entry in &entries {
+            if request.prev_kv && self.budget.take(entry.encoded_len()) && self.budget.is_needed {
+                prev_kvs.push(load_record(self.engine, entry)?.to_key_value());
             }
-            self.delete(tip.key());
+            self.delete(entry.key());
         }
-        let deleted = i64::try_from(tips.len()).unwrap_or(i64::MAX);
+        let deleted = i64::try_from(entries.len()).unwrap_or(i64::MAX);
         Ok(DeleteRangeResponse {
             header: self.header(),
             deleted,

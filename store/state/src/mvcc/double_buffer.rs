@@ -1,43 +1,43 @@
-//! The writer's two indexes: one published, one worked on, which take turns.
+//! The writer's two indexes, a published and a working one, which swap roles after each batch.
 //!
-//! Copying a shared leaf means an atomic increment, mostly a cache miss, for each of its tips, and as many decrements
-//! later. So a batch does not copy from the published index. It changes the index that was published before that one,
-//! after repeating the edits of the last batch there. That index hardly ever has a reader left, and is changed in
-//! place. If a reader still holds it, only the nodes that change are copied. Nodes are doubled (about 25 bytes a key),
-//! records are not.
+//! Copying a shared leaf costs an atomic increment (usually a cache miss) per entry, and as many decrements later. So a
+//! batch does not copy from the published index. It modifies the index that was published before that one, after
+//! replaying the edits of the last batch on it. That index rarely still has a reader, and is modified in place. If a
+//! reader does hold it, only the modified nodes are copied. Nodes are duplicated (about 25 bytes per key); records are
+//! not.
 
 use super::index::Index;
-use super::retained::Edits;
-use crate::types::record::Tip;
+use super::retained::EditCounts;
+use crate::types::record::IndexEntry;
 
-/// What a batch does to the index.
+/// One change to the index.
 enum Edit {
-    Set(Tip),
-    /// The removed tip.
-    Remove(Tip),
+    Set(IndexEntry),
+    /// The removed index entry.
+    Remove(IndexEntry),
 }
 
-/// See the module's text.
+/// The published and the working index; see the module documentation.
 #[derive(Default)]
-pub(crate) struct Twin {
+pub(crate) struct DoubleBuffer {
     published: Index,
     working: Index,
     /// Edits that `published` has and `working` lacks, between batches; within a batch the other way round.
     edits: Vec<Edit>,
-    /// Bytes that stripping all tips could free.
+    /// Bytes that stripping all index entries could free.
     cached_bytes: usize,
-    /// Bytes of tips that stripping could not free.
+    /// Bytes of index entries that stripping could not free.
     fixed_bytes: usize,
-    /// All edits that were ever made.
-    total: Edits,
+    /// Totals of all edits so far.
+    total: EditCounts,
 }
 
-/// What a key takes in memory beside its tip's own bytes: its share of the nodes of both indexes, the counters of a
-/// shared allocation, and what the allocator rounds up. Measured: 115 bytes.
-const ENTRY: usize = 112;
+/// Memory overhead per key: its share of the nodes of both indexes, the reference counts, and allocator rounding.
+/// Measured: 115 bytes.
+const ENTRY_OVERHEAD: usize = 112;
 
-impl Twin {
-    /// Begins with an index without values, whose tips take `fixed_bytes` bytes.
+impl DoubleBuffer {
+    /// Starts with an index without values, whose index entries take `fixed_bytes` bytes.
     pub(crate) fn new(index: Index, fixed_bytes: usize) -> Self {
         Self {
             working: index.clone(),
@@ -45,7 +45,7 @@ impl Twin {
             edits: Vec::new(),
             cached_bytes: 0,
             fixed_bytes,
-            total: Edits::default(),
+            total: EditCounts::default(),
         }
     }
 
@@ -63,12 +63,12 @@ impl Twin {
         self.cached_bytes
     }
 
-    /// About how many bytes of memory are left when all tips are stripped.
+    /// Estimates the memory that remains in use when all index entries are stripped.
     pub(crate) fn index_bytes(&self) -> usize {
-        self.working.len() * ENTRY + self.fixed_bytes
+        self.working.len() * ENTRY_OVERHEAD + self.fixed_bytes
     }
 
-    pub(crate) fn total(&self) -> Edits {
+    pub(crate) fn total(&self) -> EditCounts {
         self.total
     }
 
@@ -76,47 +76,47 @@ impl Twin {
     pub(crate) fn begin(&mut self) {
         for edit in self.edits.drain(..) {
             match edit {
-                Edit::Set(tip) => self.working.insert(tip),
-                Edit::Remove(tip) => self.working.remove(tip.key()),
+                Edit::Set(entry) => self.working.insert(entry),
+                Edit::Remove(entry) => self.working.remove(entry.key()),
             };
         }
     }
 
-    /// Sets a key to what `make` returns for its former tip; returns the former tip.
+    /// Sets a key to what `build` returns for its previous index entry; returns the previous index entry.
     pub(crate) fn update(
         &mut self,
         key: &[u8],
-        make: impl FnOnce(Option<&Tip>) -> Tip,
-    ) -> Option<Tip> {
+        build: impl FnOnce(Option<&IndexEntry>) -> IndexEntry,
+    ) -> Option<IndexEntry> {
         let (edits, cached_bytes) = (&mut self.edits, &mut self.cached_bytes);
         let fixed_bytes = &mut self.fixed_bytes;
-        let former = self.working.update(key, |former| {
-            let tip = make(former);
-            *cached_bytes += tip.cached_bytes();
-            *fixed_bytes += tip.fixed_bytes();
-            edits.push(Edit::Set(tip.clone()));
-            tip
+        let prev = self.working.update(key, |prev| {
+            let entry = build(prev);
+            *cached_bytes += entry.cached_bytes();
+            *fixed_bytes += entry.fixed_bytes();
+            edits.push(Edit::Set(entry.clone()));
+            entry
         });
-        self.cached_bytes -= former.as_ref().map_or(0, Tip::cached_bytes);
-        self.fixed_bytes -= former.as_ref().map_or(0, Tip::fixed_bytes);
+        self.cached_bytes -= prev.as_ref().map_or(0, IndexEntry::cached_bytes);
+        self.fixed_bytes -= prev.as_ref().map_or(0, IndexEntry::fixed_bytes);
         self.total.count += 1;
-        self.total.bytes += former.as_ref().map_or(0, |tip| tip.held_bytes() as u64);
-        former
+        self.total.bytes += prev.as_ref().map_or(0, |entry| entry.held_bytes() as u64);
+        prev
     }
 
-    pub(crate) fn insert(&mut self, tip: Tip) {
-        let key = tip.clone();
-        self.update(key.key(), |_| tip);
+    pub(crate) fn insert(&mut self, entry: IndexEntry) {
+        let key = entry.clone();
+        self.update(key.key(), |_| entry);
     }
 
-    pub(crate) fn remove(&mut self, key: &[u8]) -> Option<Tip> {
-        let former = self.working.remove(key)?;
-        self.cached_bytes -= former.cached_bytes();
-        self.fixed_bytes -= former.fixed_bytes();
+    pub(crate) fn remove(&mut self, key: &[u8]) -> Option<IndexEntry> {
+        let prev = self.working.remove(key)?;
+        self.cached_bytes -= prev.cached_bytes();
+        self.fixed_bytes -= prev.fixed_bytes();
         self.total.count += 1;
-        self.total.bytes += former.held_bytes() as u64;
-        self.edits.push(Edit::Remove(former.clone()));
-        Some(former)
+        self.total.bytes += prev.held_bytes() as u64;
+        self.edits.push(Edit::Remove(prev.clone()));
+        Some(prev)
     }
 
     /// Ends a batch: the working index is the one to publish.

@@ -1,26 +1,26 @@
-//! The sweep removes what only history before the horizon needed, and what an engine must not drop by itself.
+//! Garbage collection (GC) of revisions below the horizon: removes what the engine must not drop by itself.
 //!
-//! When an engine rewrites versions it drops superseded ones, but no tombstone: it never sees all that a tombstone
-//! hides. The sweep does, because it walks over all changes below the horizon. For each deletion it removes what is
-//! hidden and then the tombstone; at the end it removes that part of the `log`. A deletion at the horizon itself is
-//! left for the next time: a watch from there still reports it.
+//! Engine compactions drop superseded versions but never tombstones, because they do not see all that a tombstone
+//! hides. GC does, because it walks all changes below the horizon. For each deletion it removes the hidden versions and
+//! then the tombstone; at the end it removes that part of column family `log`. A deletion at the horizon itself is kept
+//! for the next run: a watch from that revision still reports it.
 //!
-//! The sweep writes at the same time as the machine, but only removes what no read can reach any more. So it does not
-//! matter between which two of their batches a crash takes the state back.
+//! GC writes concurrently with the state machine, but removes only what no read can reach. So it does not matter to
+//! which batch boundary a crash reverts the state.
 
 use std::sync::Arc;
 
 use super::reader::Reader;
-use crate::engine::{Batch, Family, StateEngine, Step};
-use crate::schema::{Op, SweptTo};
+use crate::engine::{Batch, StateEngine, Step, meta};
+use crate::schema;
+use crate::schema::{Family, GcPosition, Op};
 use crate::types::error::StoreError;
-use crate::{schema, snapshot};
 
-/// The most versions of one key that are removed together.
-const VERSIONS: usize = 10_000;
+/// The maximum number of versions of one key to remove in one batch.
+const MAX_VERSIONS_PER_BATCH: usize = 10_000;
 
-/// Sweeps the state behind a reader, a few changes at a time.
-pub struct Sweep {
+/// Incrementally removes compacted revisions from the state of a reader.
+pub struct GarbageCollector {
     reader: Reader,
     horizon: i64,
     batch: Batch,
@@ -28,17 +28,17 @@ pub struct Sweep {
 
 /// The result of one step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Swept {
-    /// Changes that it looked at.
+pub struct GcProgress {
+    /// The number of changes examined.
     pub changes: usize,
-    /// Versions that it removed.
+    /// The number of versions removed.
     pub removed: usize,
-    /// Whether everything below the horizon is swept.
+    /// Whether everything below the horizon is collected.
     pub is_done: bool,
 }
 
-impl Sweep {
-    /// Continues where an earlier sweep ended.
+impl GarbageCollector {
+    /// Creates a collector that resumes from the stored position.
     pub fn new(reader: Reader) -> Self {
         Self {
             reader,
@@ -47,66 +47,66 @@ impl Sweep {
         }
     }
 
-    /// The engine's horizon, as far as this sweep has set it.
+    /// The horizon that this collector has set on the engine.
     pub fn horizon(&self) -> i64 {
         self.horizon
     }
 
-    /// The revision before which history is given up, as a crash would leave the state; -1 if none.
+    /// Returns the durable compacted revision, which would survive a crash; -1 if there is none.
     pub fn durable_revision(&self) -> Result<i64, StoreError> {
-        let durable = snapshot::durable(&*self.reader.engine())?;
-        Ok(durable.map_or(-1, |name| name.retained_revision))
+        let durable = meta::durable(&*self.reader.engine())?;
+        Ok(durable.map_or(-1, |meta| meta.retained_revision))
     }
 
-    /// Moves the horizon as far as it can go now, and tells the engine; returns the horizon.
+    /// Advances the horizon as far as possible, sets it on the engine and returns it.
     ///
-    /// It stays at or below what is given up durably: otherwise a crash would bring back revisions with holes. It also
-    /// stays at or below what any read needs.
+    /// It never exceeds the durable compacted revision: otherwise a crash would restore incomplete revisions. Nor does
+    /// it exceed the oldest revision that a read needs.
     pub fn raise_horizon(&mut self) -> Result<i64, StoreError> {
         // Read before the pins: a read that is not among them yet will see this compaction, or a later one.
         let published = self.reader.view().compact_revision;
         let durable = self.durable_revision()?;
         let horizon = published.min(durable).min(self.reader.oldest_needed());
         self.horizon = self.horizon.max(horizon);
-        // Set even if it is the same: the machine may have switched to a database that does not know it yet.
+        // Set even if it is the same: the state machine may have switched to a database that does not know it yet.
         self.reader.engine().set_horizon(self.horizon);
         Ok(self.horizon)
     }
 
-    /// Sweeps about `max_changes` changes, as one engine batch.
-    pub fn step(&mut self, max_changes: usize) -> Result<Swept, StoreError> {
+    /// Collects about `max_changes` changes in one engine batch.
+    pub fn step(&mut self, max_changes: usize) -> Result<GcProgress, StoreError> {
         let pins = self.reader.pins.clone();
         let _exclusive = pins.exclusive();
         let engine = self.reader.engine();
         let mut position = position(&*engine)?;
         if position.cleared >= self.horizon {
-            return Ok(Swept {
+            return Ok(GcProgress {
                 is_done: true,
-                ..Swept::default()
+                ..GcProgress::default()
             });
         }
-        let mut swept = Swept::default();
-        let Found {
+        let mut progress = GcProgress::default();
+        let ScannedChanges {
             deletions,
             changes,
             next,
         } = changes(&*engine, position.next, self.horizon, max_changes)?;
-        (swept.changes, swept.is_done) = (changes, next.is_none());
+        (progress.changes, progress.is_done) = (changes, next.is_none());
         position.next = next.unwrap_or((self.horizon, 0));
         self.batch.clear();
         for (at, key) in deletions {
-            if swept.removed >= max_changes.max(1) {
-                (position.next, swept.is_done) = (at, false);
+            if progress.removed >= max_changes.max(1) {
+                (position.next, progress.is_done) = (at, false);
                 break;
             }
-            let (removed, is_whole) = hidden(&*engine, &mut self.batch, at.0, &key)?;
-            swept.removed += removed;
-            if !is_whole {
-                (position.next, swept.is_done) = (at, false);
+            let (removed, is_complete) = remove_hidden(&*engine, &mut self.batch, at.0, &key)?;
+            progress.removed += removed;
+            if !is_complete {
+                (position.next, progress.is_done) = (at, false);
                 break;
             }
         }
-        if swept.is_done {
+        if progress.is_done {
             let (from, to) = (position.cleared, self.horizon);
             self.batch.delete_range(
                 Family::Log,
@@ -117,29 +117,29 @@ impl Sweep {
         }
         self.batch.put(
             Family::Meta,
-            |out| out.extend_from_slice(schema::META_SWEPT),
-            |out| schema::put_swept(out, &position),
+            |out| out.extend_from_slice(schema::META_GC_POSITION),
+            |out| schema::put_gc_position(out, &position),
         );
         engine.write(&self.batch)?;
-        Ok(swept)
+        Ok(progress)
     }
 
-    /// The revision that the `log` begins with: everything before it is swept.
+    /// Returns the first revision in column family `log`; everything before it is collected.
     pub fn cleared(&self) -> Result<i64, StoreError> {
         Ok(position(&*self.reader.engine())?.cleared)
     }
 
-    /// The engine whose state is swept.
+    /// The engine that is being collected.
     pub fn engine(&self) -> Arc<dyn StateEngine> {
         self.reader.engine()
     }
 }
 
-/// Where the last step ended. It is read each time, because another state may have been installed in between.
-fn position(engine: &dyn StateEngine) -> Result<SweptTo, StoreError> {
-    let mut found = Ok(SweptTo::default());
-    engine.get(Family::Meta, schema::META_SWEPT, &mut |stored| {
-        found = schema::swept(stored);
+/// Reads where the last step ended. It is not cached, because another state may have been installed since.
+fn position(engine: &dyn StateEngine) -> Result<GcPosition, StoreError> {
+    let mut found = Ok(GcPosition::default());
+    engine.get(Family::Meta, schema::META_GC_POSITION, &mut |stored| {
+        found = schema::gc_position(stored);
     })?;
     found
 }
@@ -147,11 +147,11 @@ fn position(engine: &dyn StateEngine) -> Result<SweptTo, StoreError> {
 /// Revision and sub-revision of a deletion, and its key.
 type Deletion = ((i64, u32), Box<[u8]>);
 
-/// What a stretch of changes holds.
-struct Found {
+/// The result of scanning a run of changes.
+struct ScannedChanges {
     deletions: Vec<Deletion>,
     changes: usize,
-    /// The first change behind the stretch; none if there is none below the horizon.
+    /// The first change after the run; `None` if there is none below the horizon.
     next: Option<(i64, u32)>,
 }
 
@@ -160,8 +160,8 @@ fn changes(
     (revision, sub): (i64, u32),
     horizon: i64,
     max_changes: usize,
-) -> Result<Found, StoreError> {
-    let mut found = Found {
+) -> Result<ScannedChanges, StoreError> {
+    let mut found = ScannedChanges {
         deletions: Vec::new(),
         changes: 0,
         next: None,
@@ -169,7 +169,7 @@ fn changes(
     let mut from = Vec::new();
     schema::put_log_key(&mut from, revision, sub);
     let to = schema::log_bound(horizon);
-    let mut fault = None;
+    let mut failure = None;
     engine.scan(Family::Log, &from, Some(&to), &mut |key, value, _| {
         let parsed = schema::log_key(key).and_then(|at| Ok((at, schema::log_value(value)?)));
         match parsed {
@@ -180,19 +180,19 @@ fn changes(
             Ok((at, (Op::Delete, key))) => found.deletions.push((at, key.into())),
             Ok((_, (Op::Put, _))) => {}
             Err(error) => {
-                fault = Some(error);
+                failure = Some(error);
                 return Step::Stop;
             }
         }
         found.changes += 1;
         Step::Next
     })?;
-    fault.map_or(Ok(found), Err)
+    failure.map_or(Ok(found), Err)
 }
 
-/// Removes a tombstone and the versions that it hides. Returns how many that were, and whether that is all: if there
-/// are too many, the tombstone is removed with the last of them.
-fn hidden(
+/// Removes a tombstone and the versions that it hides. Returns their number and whether all were removed: if there are
+/// too many, the tombstone is removed later, with the last of them.
+fn remove_hidden(
     engine: &dyn StateEngine,
     batch: &mut Batch,
     revision: i64,
@@ -202,8 +202,8 @@ fn hidden(
     schema::put_kv_key(&mut from, key, revision);
     schema::put_kv_after(&mut to, key);
     let mut tombstone = None;
-    let (mut removed, mut is_whole) = (0, true);
-    let mut fault = None;
+    let (mut removed, mut is_complete) = (0, true);
+    let mut failure = None;
     engine.scan(
         Family::Kv,
         &from,
@@ -218,13 +218,13 @@ fn hidden(
                         return Step::Next;
                     }
                     Err(error) => {
-                        fault = Some(error);
+                        failure = Some(error);
                         return Step::Stop;
                     }
                 }
             }
-            if removed == VERSIONS {
-                is_whole = false;
+            if removed == MAX_VERSIONS_PER_BATCH {
+                is_complete = false;
                 return Step::Stop;
             }
             removed += 1;
@@ -232,12 +232,12 @@ fn hidden(
             Step::Next
         },
     )?;
-    if let Some(fault) = fault {
-        return Err(fault);
+    if let Some(failure) = failure {
+        return Err(failure);
     }
-    if let Some(tombstone) = tombstone.filter(|_| is_whole) {
+    if let Some(tombstone) = tombstone.filter(|_| is_complete) {
         removed += 1;
         batch.delete(Family::Kv, |out| out.extend(tombstone));
     }
-    Ok((removed, is_whole))
+    Ok((removed, is_complete))
 }

@@ -1,111 +1,115 @@
-//! etcd's hash over the stored history, computed in key order.
+//! etcd's hash of the stored history, computed in key order.
 //!
-//! etcd stores and hashes versions in the order of their revisions. Here versions stand in the order of their keys. So
-//! each version is hashed alone, as it comes, and its hash is kept in a `Piece`; the pieces are sorted by revision and
-//! joined. That is exact: CRCs are linear. If there are more pieces than there is room for, the history is read several
-//! times, each time for the next pieces: that takes more time, but not more memory.
+//! etcd stores and hashes versions in revision order, whereas we store them in key order. So each version is hashed
+//! separately into a `Checksum`, and these are sorted by revision and combined. That is exact, because CRCs are linear.
+//! If they do not all fit in memory, the history is scanned in several passes, one window at a time.
 //!
-//! What is hashed depends on the revisions alone, never on how far a member has come in freeing compacted versions.
+//! The hash depends only on the revisions, never on a member's GC progress.
 
 use std::collections::HashMap;
 
 use super::reader::View;
-use crate::engine::{Family, StateEngine, Step};
+use crate::engine::{StateEngine, Step};
 use crate::schema;
-use crate::schema::Op;
+use crate::schema::{Family, Op};
 use crate::types::error::StoreError;
-use crate::types::response::Refusal;
+use crate::types::response::RequestError;
 
-/// A hash, and what it is a hash of.
+/// A hash, and the revisions that it covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KvHash {
     /// CRC-32C.
     pub hash: u32,
-    /// Versions up to here count only as far as a compaction would keep them; -1 when nothing was compacted yet.
+    /// The compacted revision; -1 if there is none. Older versions are included only if a compaction would keep them.
     pub compact_revision: i64,
-    /// Versions up to this revision count.
+    /// The highest revision included.
     pub revision: i64,
 }
 
-/// What etcd's hash begins with: the name of the bucket.
+/// What etcd's hash starts with: the name of the bucket.
 const PREFIX: &[u8] = b"key";
 
-/// The most pieces that are held: 48 MiB of them. A power of two, so that a growing vector takes just that.
-const ROOM: usize = 1 << 21;
+/// The maximum number of checksums in memory (48 MiB). A power of two, so that a growing vector takes exactly that.
+const MAX_CHECKSUMS: usize = 1 << 21;
 
 /// Revision and sub-revision.
-type Place = (i64, u32);
+type Revision = (i64, u32);
 
-/// One version: where it stands, and the CRC and length of what etcd hashes of it.
-struct Piece {
+/// The revision of one version, with the CRC and length of the bytes that etcd hashes for it.
+struct Checksum {
     revision: i64,
     sub: u32,
     crc: u32,
     len: u32,
-    /// It counts only if no key is live.
-    is_spared: bool,
+    /// Included only if no key is live.
+    only_if_none_live: bool,
 }
 
-impl Piece {
-    fn place(&self) -> Place {
+impl Checksum {
+    fn rev(&self) -> Revision {
         (self.revision, self.sub)
     }
 }
 
-/// The first pieces behind a place, as many as there is room for.
+/// The checksums with the lowest revisions after `from`, up to a capacity.
 struct Window {
-    /// Only pieces behind this place belong to the window.
-    from: Option<Place>,
-    /// The last place that belongs to the window; none while everything has fitted in.
-    to: Option<Place>,
-    pieces: Vec<Piece>,
-    room: usize,
+    /// The exclusive lower bound.
+    from: Option<Revision>,
+    /// The inclusive upper bound; `None` while everything fits.
+    to: Option<Revision>,
+    checksums: Vec<Checksum>,
+    capacity: usize,
 }
 
 impl Window {
-    fn takes(&self, place: Place) -> bool {
-        self.from.is_none_or(|from| place > from) && self.to.is_none_or(|to| place <= to)
+    fn includes(&self, rev: Revision) -> bool {
+        self.from.is_none_or(|from| rev > from) && self.to.is_none_or(|to| rev <= to)
     }
 
-    fn push(&mut self, piece: Piece) {
-        self.pieces.push(piece);
-        if self.pieces.len() >= self.room {
-            // Drop a quarter, so that this need not be done again soon.
-            let kept = (self.room / 4 * 3).max(1);
+    fn push(&mut self, checksum: Checksum) {
+        self.checksums.push(checksum);
+        if self.checksums.len() >= self.capacity {
+            // Drop a quarter, to amortize the cost of the selection.
+            let kept = (self.capacity / 4 * 3).max(1);
             let (_, last, _) = self
-                .pieces
-                .select_nth_unstable_by_key(kept - 1, Piece::place);
-            self.to = Some(last.place());
-            self.pieces.truncate(kept);
+                .checksums
+                .select_nth_unstable_by_key(kept - 1, Checksum::rev);
+            self.to = Some(last.rev());
+            self.checksums.truncate(kept);
         }
     }
 }
 
-/// Hashes the history up to `asked`, by etcd's rules; 0 is the newest revision. None if `goes_on` says no meanwhile.
+/// Hashes the history up to `requested` by etcd's rules; 0 is the latest revision. Returns `None` if `should_continue`
+/// returns false.
 ///
-/// The caller makes sure that revisions from `compacted` on stay readable meanwhile.
+/// The caller must keep revisions from `compacted` on readable.
 pub(crate) fn kv(
     engine: &dyn StateEngine,
     view: &View,
     compacted: i64,
-    asked: i64,
-    goes_on: &dyn Fn() -> bool,
-) -> Result<Result<Option<KvHash>, Refusal>, StoreError> {
-    if asked > view.revision {
-        return Ok(Err(Refusal::FutureRevision {
-            requested: asked,
+    requested: i64,
+    should_continue: &dyn Fn() -> bool,
+) -> Result<Result<Option<KvHash>, RequestError>, StoreError> {
+    if requested > view.revision {
+        return Ok(Err(RequestError::FutureRevision {
+            requested,
             current: view.revision,
         }));
     }
-    let revision = if asked == 0 { view.revision } else { asked };
-    // Below zero there is nothing to hash, and for etcd that is no error.
+    let revision = if requested == 0 {
+        view.revision
+    } else {
+        requested
+    };
+    // A negative revision has nothing to hash, which etcd does not treat as an error.
     if revision >= 0 && revision < compacted {
-        return Ok(Err(Refusal::Compacted {
+        return Ok(Err(RequestError::Compacted {
             requested: revision,
             compacted,
         }));
     }
-    let hash = history(engine, compacted, revision, ROOM, goes_on)?;
+    let hash = history(engine, compacted, revision, MAX_CHECKSUMS, should_continue)?;
     Ok(Ok(hash.map(|hash| KvHash {
         hash,
         compact_revision: compacted,
@@ -113,64 +117,64 @@ pub(crate) fn kv(
     })))
 }
 
-/// Hashes what is the same on every member: the history as [`kv`] does, and the family that the index is made from.
-pub(crate) fn whole(
+/// Hashes all that is identical on every member: the history, as in [`kv`], and column family `tip`.
+pub(crate) fn all(
     engine: &dyn StateEngine,
     view: &View,
     compacted: i64,
-    goes_on: &dyn Fn() -> bool,
+    should_continue: &dyn Fn() -> bool,
 ) -> Result<Option<u32>, StoreError> {
-    let Ok(Some(history)) = kv(engine, view, compacted, 0, goes_on)? else {
+    let Ok(Some(history)) = kv(engine, view, compacted, 0, should_continue)? else {
         return Ok(None);
     };
     let mut crc = crc32c::crc32c(schema::name(Family::Kv).as_bytes());
     crc = crc32c::crc32c_append(crc, &history.hash.to_be_bytes());
     crc = crc32c::crc32c_append(crc, schema::name(Family::Tip).as_bytes());
-    let mut is_whole = true;
+    let mut is_complete = true;
     engine.scan_once(Family::Tip, &[], None, &mut |key, value, _| {
-        is_whole = goes_on();
-        if !is_whole {
+        is_complete = should_continue();
+        if !is_complete {
             return Step::Stop;
         }
         crc = crc32c::crc32c_append(crc, key);
         crc = crc32c::crc32c_append(crc, value);
         Step::Next
     })?;
-    Ok(is_whole.then_some(crc))
+    Ok(is_complete.then_some(crc))
 }
 
-/// The hash of the versions that count, with room for `room` pieces.
+/// Hashes the included versions, keeping at most `capacity` checksums in memory.
 fn history(
     engine: &dyn StateEngine,
     compacted: i64,
     revision: i64,
-    room: usize,
-    goes_on: &dyn Fn() -> bool,
+    capacity: usize,
+    should_continue: &dyn Fn() -> bool,
 ) -> Result<Option<u32>, StoreError> {
-    let mut chosen = Chosen {
+    let mut filter = VersionFilter {
         compacted,
         revision,
         window: Window {
             from: None,
             to: None,
-            pieces: Vec::new(),
-            room,
+            checksums: Vec::new(),
+            capacity,
         },
         is_any_live: false,
         key: Vec::new(),
         has_newer: false,
-        is_settled: false,
+        is_key_done: false,
     };
     let mut crc = crc32c::crc32c(PREFIX);
     loop {
-        if !gather(engine, &mut chosen, goes_on)? {
+        if !fill_window(engine, &mut filter, should_continue)? {
             return Ok(None);
         }
-        let window = &mut chosen.window;
-        window.pieces.sort_unstable_by_key(Piece::place);
-        crc = join(crc, &window.pieces);
-        // Whatever is written, swept or rewritten meanwhile, the next pass sees the same versions of these revisions.
-        window.pieces.clear();
+        let window = &mut filter.window;
+        window.checksums.sort_unstable_by_key(Checksum::rev);
+        crc = combine(crc, &window.checksums);
+        // The next pass sees the same versions of these revisions, despite concurrent writes, GC and compactions.
+        window.checksums.clear();
         match window.to.take() {
             None => return Ok(Some(crc)),
             last => window.from = last,
@@ -178,40 +182,43 @@ fn history(
     }
 }
 
-/// Goes through all versions for the pieces of the window; false if it was ended early.
-fn gather(
+/// Scans all versions to fill the window. Returns false if cancelled.
+fn fill_window(
     engine: &dyn StateEngine,
-    chosen: &mut Chosen,
-    goes_on: &dyn Fn() -> bool,
+    filter: &mut VersionFilter,
+    should_continue: &dyn Fn() -> bool,
 ) -> Result<bool, StoreError> {
-    chosen.key.clear();
-    (chosen.has_newer, chosen.is_settled) = (false, false);
-    let (mut fault, mut is_whole) = (None, true);
+    filter.key.clear();
+    (filter.has_newer, filter.is_key_done) = (false, false);
+    let (mut failure, mut is_complete) = (None, true);
     engine.scan_once(Family::Kv, &[], None, &mut |key, value, _| {
-        is_whole = goes_on();
-        if !is_whole {
+        is_complete = should_continue();
+        if !is_complete {
             return Step::Stop;
         }
-        match chosen.visit(key, value) {
+        match filter.visit(key, value) {
             Ok(()) => Step::Next,
             Err(error) => {
-                fault = Some(error);
+                failure = Some(error);
                 Step::Stop
             }
         }
     })?;
-    if let Some(fault) = fault {
-        return Err(fault);
+    if let Some(failure) = failure {
+        return Err(failure);
     }
-    if chosen.is_any_live {
-        // Otherwise they stay. That is a quirk of etcd: if a compaction would keep nothing, it leaves nothing out.
-        chosen.window.pieces.retain(|piece| !piece.is_spared);
+    if filter.is_any_live {
+        // Otherwise they stay, to match an etcd quirk: if a compaction would keep nothing, its hash skips nothing.
+        filter
+            .window
+            .checksums
+            .retain(|checksum| !checksum.only_if_none_live);
     }
-    Ok(is_whole)
+    Ok(is_complete)
 }
 
-/// Chooses the versions that count, while they pass by: key by key, the newest first.
-struct Chosen {
+/// Selects the versions to hash from a stream ordered by key, latest version first.
+struct VersionFilter {
     compacted: i64,
     revision: i64,
     window: Window,
@@ -219,37 +226,37 @@ struct Chosen {
     is_any_live: bool,
     /// The escaped key that is being visited.
     key: Vec<u8>,
-    /// A newer version of this key counts already.
+    /// Whether a newer version of this key is already included.
     has_newer: bool,
-    /// None of this key's older versions counts.
-    is_settled: bool,
+    /// Whether all older versions of this key are excluded.
+    is_key_done: bool,
 }
 
-impl Chosen {
+impl VersionFilter {
     fn visit(&mut self, stored_key: &[u8], stored: &[u8]) -> Result<(), StoreError> {
         let found = schema::split_kv_key(stored_key)?;
         if found.escaped != self.key {
             self.key.clear();
             self.key.extend_from_slice(found.escaped);
-            (self.has_newer, self.is_settled) = (false, false);
+            (self.has_newer, self.is_key_done) = (false, false);
         }
-        if found.mod_revision > self.revision || self.is_settled {
+        if found.mod_revision > self.revision || self.is_key_done {
             return Ok(());
         }
         let (op, sub, encoded) = schema::kv_parts(stored)?;
-        // The first version at or below the revision is in force there.
+        // The first version at or below the revision is in effect there.
         let is_live = op == Op::Put && !self.has_newer;
         self.is_any_live |= is_live;
-        let place = (found.mod_revision, sub);
+        let rev = (found.mod_revision, sub);
         if found.mod_revision > self.compacted {
             self.has_newer = true;
-            return self.take(place, op, encoded, false);
+            return self.take(rev, op, encoded, false);
         }
-        // This version is in force at the compacted revision: older ones are compacted. etcd does not count a tombstone
-        // here, whether a compaction removes it or, at exactly this revision, keeps it.
-        self.is_settled = true;
+        // This version is in effect at the compacted revision: older ones are compacted. etcd does not count a
+        // tombstone here, whether a compaction removes it or, at exactly this revision, keeps it.
+        self.is_key_done = true;
         if op == Op::Put && (is_live || !self.is_any_live) {
-            self.take(place, op, encoded, !is_live)?;
+            self.take(rev, op, encoded, !is_live)?;
         }
         Ok(())
     }
@@ -257,15 +264,15 @@ impl Chosen {
     /// Hashes a version as etcd stores it: a revision key, then the key-value pair. A tombstone has only the key.
     fn take(
         &mut self,
-        place: Place,
+        rev: Revision,
         op: Op,
         encoded: &[u8],
-        is_spared: bool,
+        only_if_none_live: bool,
     ) -> Result<(), StoreError> {
-        if !self.window.takes(place) {
+        if !self.window.includes(rev) {
             return Ok(());
         }
-        let (revision, sub) = place;
+        let (revision, sub) = rev;
         let mut head = [b'_'; 18];
         head[..8].copy_from_slice(&revision.to_be_bytes());
         head[9..17].copy_from_slice(&u64::from(sub).to_be_bytes());
@@ -277,33 +284,33 @@ impl Chosen {
             }
         };
         let len = u32::try_from(head.len() + body.len()).map_err(|_| {
-            StoreError::damaged("a version in family kv is longer than any request")
+            StoreError::corrupt("a version in column family kv is longer than any request")
         })?;
-        self.window.push(Piece {
+        self.window.push(Checksum {
             revision,
             sub,
             crc: crc32c::crc32c_append(crc32c::crc32c(head), body),
             len,
-            is_spared,
+            only_if_none_live,
         });
         Ok(())
     }
 }
 
-/// The CRC of the prefix and all pieces, one behind the other.
-fn join(prefix: u32, pieces: &[Piece]) -> u32 {
+/// Returns the CRC of the concatenation of the prefix and all versions.
+fn combine(prefix: u32, checksums: &[Checksum]) -> u32 {
     let mut powers = HashMap::new();
-    pieces.iter().fold(prefix, |crc, piece| {
+    checksums.iter().fold(prefix, |crc, checksum| {
         let power = *powers
-            .entry(piece.len)
-            .or_insert_with(|| power_of_x(u64::from(piece.len) * 8));
-        multiply(power, crc) ^ piece.crc
+            .entry(checksum.len)
+            .or_insert_with(|| power_of_x(u64::from(checksum.len) * 8));
+        multiply(power, crc) ^ checksum.crc
     })
 }
 
-/// CRC-32C's polynomial; the highest bit stands for the lowest power.
+/// The CRC-32C polynomial, bit-reversed.
 const POLYNOMIAL: u32 = 0x82f6_3b78;
-/// The number one, in the same order of bits.
+/// The polynomial 1, bit-reversed.
 const ONE: u32 = 1 << 31;
 
 /// The product modulo the polynomial.
@@ -346,27 +353,27 @@ mod tests {
     use crate::types::record::{Fields, Record};
 
     #[test]
-    fn joined_pieces_have_the_crc_of_the_whole() {
+    fn combined_checksums_have_the_crc_of_the_whole() {
         eprintln!("seed 31");
         let mut random = StdRng::seed_from_u64(holdfast_testkit::seed());
         for _ in 0..200 {
             let mut whole = PREFIX.to_vec();
-            let pieces: Vec<Piece> = (0..random.random_range(0..20))
+            let checksums: Vec<Checksum> = (0..random.random_range(0..20))
                 .map(|revision| {
                     let len = random.random_range(0..400);
                     let part: Vec<u8> = (0..len).map(|_| random.random()).collect();
                     whole.extend_from_slice(&part);
-                    Piece {
+                    Checksum {
                         revision,
                         sub: 0,
                         crc: crc32c::crc32c(&part),
                         len: u32::try_from(len).unwrap(),
-                        is_spared: false,
+                        only_if_none_live: false,
                     }
                 })
                 .collect();
-            let joined = join(crc32c::crc32c(PREFIX), &pieces);
-            assert_eq!(joined, crc32c::crc32c(&whole));
+            let combined = combine(crc32c::crc32c(PREFIX), &checksums);
+            assert_eq!(combined, crc32c::crc32c(&whole));
         }
     }
 
@@ -378,7 +385,7 @@ mod tests {
         let keys = random.random_range(1..9_u8);
         for round in 0..60_u8 {
             let is_last = round >= 48;
-            // At the end each key gets its turn.
+            // The last rounds visit every key.
             let key = if is_last {
                 round % keys
             } else {
@@ -426,19 +433,20 @@ mod tests {
             let (engine, newest) = engine_of(&mut random, round % 2 == 0);
             for compacted in [-1, 2, newest / 2, newest] {
                 let revision = random.random_range(compacted.max(1)..=newest);
-                let hash = |room| {
+                let hash = |capacity| {
                     let counted = Cell::new(0);
-                    let goes_on = || {
+                    let should_continue = || {
                         counted.set(counted.get() + 1);
                         true
                     };
-                    let hash = history(&engine, compacted, revision, room, &goes_on).unwrap();
+                    let hash =
+                        history(&engine, compacted, revision, capacity, &should_continue).unwrap();
                     (hash.unwrap(), counted.get())
                 };
-                let (expected, visited) = hash(ROOM);
-                for room in [1, 2, 3, 7, 20] {
-                    let (found, visits) = hash(room);
-                    assert_eq!(found, expected, "{round} {compacted} {revision} {room}");
+                let (expected, visited) = hash(MAX_CHECKSUMS);
+                for capacity in [1, 2, 3, 7, 20] {
+                    let (found, visits) = hash(capacity);
+                    assert_eq!(found, expected, "{round} {compacted} {revision} {capacity}");
                     passes += visits / visited;
                 }
                 let stopped = history(&engine, compacted, revision, 3, &|| false).unwrap();
@@ -449,56 +457,53 @@ mod tests {
     }
 
     #[test]
-    fn a_window_never_holds_more_than_it_has_room_for() {
+    fn a_window_never_holds_more_than_its_capacity() {
         eprintln!("seed 33");
         let mut random = StdRng::seed_from_u64(holdfast_testkit::seed());
-        let mut places: Vec<Place> = (0..1000)
-            .map(|place| (place / 3, u32::try_from(place % 3).unwrap()))
+        let mut revs: Vec<Revision> = (0..1000)
+            .map(|rev| (rev / 3, u32::try_from(rev % 3).unwrap()))
             .collect();
-        places.shuffle(&mut random);
+        revs.shuffle(&mut random);
         let mut window = Window {
             from: Some((10, 1)),
             to: None,
-            pieces: Vec::new(),
-            room: 64,
+            checksums: Vec::new(),
+            capacity: 64,
         };
-        for &place in &places {
-            if window.takes(place) {
-                window.push(Piece {
-                    revision: place.0,
-                    sub: place.1,
+        for &rev in &revs {
+            if window.includes(rev) {
+                window.push(Checksum {
+                    revision: rev.0,
+                    sub: rev.1,
                     crc: 0,
                     len: 0,
-                    is_spared: false,
+                    only_if_none_live: false,
                 });
             }
-            assert!(window.pieces.len() < 64 && window.pieces.capacity() <= 64);
+            assert!(window.checksums.len() < 64 && window.checksums.capacity() <= 64);
         }
-        places.sort_unstable();
-        let held = window.pieces.len();
+        revs.sort_unstable();
+        let held = window.checksums.len();
         assert!(held >= 48);
-        window.pieces.sort_unstable_by_key(Piece::place);
-        let found = window.pieces.iter().map(Piece::place);
-        assert!(
-            found.eq(places
-                .iter()
-                .copied()
-                .filter(|&place| place > (10, 1))
-                .take(held))
-        );
-        assert_eq!(window.to, window.pieces.last().map(Piece::place));
+        window.checksums.sort_unstable_by_key(Checksum::rev);
+        let found = window.checksums.iter().map(Checksum::rev);
+        assert!(found.eq(revs.iter().copied().filter(|&rev| rev > (10, 1)).take(held)));
+        assert_eq!(window.to, window.checksums.last().map(Checksum::rev));
     }
 
     #[test]
-    fn pieces_longer_than_the_table_covers_are_joined_correctly() {
+    fn checksums_of_very_long_versions_are_combined_correctly() {
         let (left, len) = (crc32c::crc32c(b"left"), 3_000_000_007_usize);
-        let right = Piece {
+        let right = Checksum {
             revision: 0,
             sub: 0,
             crc: 7,
             len: u32::try_from(len).unwrap(),
-            is_spared: false,
+            only_if_none_live: false,
         };
-        assert_eq!(join(left, &[right]), crc32c::crc32c_combine(left, 7, len));
+        assert_eq!(
+            combine(left, &[right]),
+            crc32c::crc32c_combine(left, 7, len)
+        );
     }
 }

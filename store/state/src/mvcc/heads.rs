@@ -1,25 +1,25 @@
-//! Finding a key in a node without looking at each key: the first bytes that differ stand side by side.
+//! Key heads: the first distinguishing bytes of a node's keys, stored contiguously for fast search.
 //!
-//! Keys are in allocations of their own, so each comparison of a binary search is a cache miss. The keys of a node
-//! mostly begin alike; the four bytes behind that common beginning nearly always tell them apart.
+//! Each key is a separate allocation, so each comparison of a binary search is a cache miss. The keys of a node usually
+//! share a prefix, and the four bytes after it nearly always distinguish them.
 
 use smallvec::SmallVec;
 
-/// Beginnings of the keys of one node, in key order.
+/// The heads of one node's keys, in key order.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Heads {
-    /// All keys agree in this many first bytes.
+    /// The length of the common prefix.
     common: usize,
-    /// The four bytes behind, as big-endian numbers; missing ones count as zero.
-    heads: SmallVec<[u32; WIDTH]>,
+    /// The four bytes after the prefix, as big-endian numbers, padded with zeros.
+    heads: SmallVec<[u32; NODE_WIDTH]>,
 }
 
-/// The most keys that a node holds.
-pub(super) const WIDTH: usize = 32;
+/// The maximum number of keys in a node.
+pub(super) const NODE_WIDTH: usize = 32;
 
 impl Heads {
-    /// Reads the heads of sorted keys.
-    pub(super) fn of<'k>(
+    /// Computes the heads of sorted keys.
+    pub(super) fn new<'k>(
         keys: impl DoubleEndedIterator<Item = &'k [u8]> + ExactSizeIterator + Clone,
     ) -> Self {
         let mut ends = keys.clone();
@@ -33,7 +33,7 @@ impl Heads {
         }
     }
 
-    /// Finds `key`, with the result of a `binary_search`. `key_at` returns the keys that the heads were made from.
+    /// Searches for `key` like `binary_search`. `key_at` returns the full key at an index.
     pub(super) fn search<'k>(
         &self,
         key: &[u8],
@@ -44,8 +44,8 @@ impl Heads {
             return Err(0);
         }
         let wanted = head(key, self.common);
-        let mut place = self.heads.partition_point(|&head| head < wanted);
-        let other = key_at(place.min(len - 1));
+        let mut pos = self.heads.partition_point(|&head| head < wanted);
+        let other = key_at(pos.min(len - 1));
         let common = self.common.min(key.len());
         match key[..common].cmp(&other[..common]) {
             std::cmp::Ordering::Less => return Err(0),
@@ -53,35 +53,35 @@ impl Heads {
             std::cmp::Ordering::Equal if key.len() < self.common => return Err(0),
             std::cmp::Ordering::Equal => {}
         }
-        while place < len && self.heads[place] == wanted {
-            match key_at(place)[common..].cmp(&key[common..]) {
-                std::cmp::Ordering::Less => place += 1,
-                std::cmp::Ordering::Equal => return Ok(place),
-                std::cmp::Ordering::Greater => return Err(place),
+        while pos < len && self.heads[pos] == wanted {
+            match key_at(pos)[common..].cmp(&key[common..]) {
+                std::cmp::Ordering::Less => pos += 1,
+                std::cmp::Ordering::Equal => return Ok(pos),
+                std::cmp::Ordering::Greater => return Err(pos),
             }
         }
-        Err(place)
+        Err(pos)
     }
 
-    /// Adds the head of `key` at `place`. False if `key` begins differently from the others: then read all heads again.
+    /// Inserts the head of `key`. Returns false if it lacks the common prefix; the caller must then rebuild all heads.
     #[must_use]
-    pub(super) fn insert(&mut self, place: usize, key: &[u8], other: &[u8]) -> bool {
-        let begins_alike = key
+    pub(super) fn insert(&mut self, pos: usize, key: &[u8], other: &[u8]) -> bool {
+        let has_prefix = key
             .get(..self.common)
             .is_some_and(|begin| begin == &other[..self.common]);
-        if begins_alike {
-            self.heads.insert(place, head(key, self.common));
+        if has_prefix {
+            self.heads.insert(pos, head(key, self.common));
         }
-        begins_alike
+        has_prefix
     }
 
-    /// Removes the head at `place`.
-    pub(super) fn remove(&mut self, place: usize) {
-        self.heads.remove(place);
+    /// Removes the head at `pos`.
+    pub(super) fn remove(&mut self, pos: usize) {
+        self.heads.remove(pos);
     }
 }
 
-/// In how many first bytes two keys agree.
+/// Returns the length of the common prefix of two keys.
 pub(super) fn common_len(left: &[u8], right: &[u8]) -> usize {
     left.iter()
         .zip(right)

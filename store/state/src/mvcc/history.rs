@@ -1,21 +1,21 @@
-//! What changed: the change sets of new revisions, and those of past ones, read back for watchers that lag.
+//! Change sets: those of new revisions, and past ones that are read back for unsynced watchers.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use crate::engine::{Family, StateEngine, Step};
+use crate::engine::{StateEngine, Step};
 use crate::schema;
-use crate::schema::Op;
+use crate::schema::{Family, Op};
 use crate::types::error::StoreError;
-use crate::types::record::{Record, Tags};
-use crate::types::response::Refusal;
+use crate::types::record::{Record, VersionMeta};
+use crate::types::response::RequestError;
 
 /// All changes of one revision, in their order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChangeSet {
     /// The revision.
     pub revision: i64,
-    /// The changes; for a past revision only those that were asked for.
+    /// The changes; for a past revision, only those that match the filter.
     pub changes: Vec<Change>,
 }
 
@@ -26,12 +26,12 @@ pub struct Change {
     pub record: Record,
     /// Whether the key was deleted.
     pub is_delete: bool,
-    /// The version in force before the revision, unless this is a put that creates the key, or that version is
+    /// The version in effect before the revision, unless this is a put that creates the key, or that version is
     /// compacted. An earlier change of the same revision does not count.
     pub previous: Option<Previous>,
 }
 
-/// The version in force before the revision of a change.
+/// The version in effect before the revision of a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Previous {
     /// Revision of the put that created the key.
@@ -42,61 +42,61 @@ pub struct Previous {
     pub version: i64,
     /// The lease, or 0.
     pub lease: i64,
-    /// The version itself, if it was in memory; else [`crate::Reader::previous`] reads it.
+    /// The version itself, if it was in memory; else see [`Reader::previous`](super::reader::Reader::previous).
     pub record: Option<Record>,
 }
 
 /// Past change sets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
-    /// The revisions that hold a wanted change, in their order.
+    /// The revisions with a matching change, in order.
     pub sets: Vec<Arc<ChangeSet>>,
-    /// How far the search came: all changes up to this revision are in `sets`.
+    /// The last revision scanned: all matching changes up to it are in `sets`.
     pub up_to: i64,
 }
 
-/// What became of a key at one revision.
+/// The state of a key at one revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Version {
     /// The version; for a deletion only key and mod revision.
     pub record: Record,
     /// Whether the key was deleted.
     pub is_delete: bool,
-    /// When it was written, by the clock of the leader of that time, in milliseconds since 1970; 0 if it is not known.
+    /// The leader's time of the write, in Unix milliseconds; 0 if unknown.
     pub time_ms: u64,
     /// The user who wrote it; empty if that is not known.
     pub author: String,
 }
 
-/// How many revisions one call looks at for each that it may return, so that a call stays short.
-const SKIPPED_PER_SET: usize = 64;
+/// The maximum number of revisions scanned per revision requested, which keeps calls short.
+const MAX_SCANNED_PER_SET: usize = 64;
 
 impl Previous {
-    pub(crate) fn new(tags: &Tags, record: Option<Record>) -> Self {
+    pub(crate) fn new(meta: &VersionMeta, record: Option<Record>) -> Self {
         Self {
-            create_revision: tags.create_revision,
-            mod_revision: tags.mod_revision,
-            version: tags.version,
-            lease: tags.lease,
+            create_revision: meta.create_revision,
+            mod_revision: meta.mod_revision,
+            version: meta.version,
+            lease: meta.lease,
             record,
         }
     }
 }
 
-/// Reads the change sets of the revisions `after + 1 ..= up_to`, at most `limit` of them, of keys that are wanted.
+/// Reads at most `limit` change sets of the revisions `after + 1 ..= up_to`, for keys that match `filter`.
 ///
-/// A revision is read whole or not at all. Revisions from `compacted` on can be read; the caller makes sure that those
-/// from `after` on stay readable meanwhile.
+/// A revision is never split. Revisions from `compacted` on can be read; the caller must keep those from `after` on
+/// readable.
 pub(crate) fn read(
     engine: &dyn StateEngine,
     compacted: i64,
     (after, up_to): (i64, i64),
     limit: usize,
-    wants: &mut dyn FnMut(&[u8]) -> bool,
-) -> Result<Result<History, Refusal>, StoreError> {
+    filter: &mut dyn FnMut(&[u8]) -> bool,
+) -> Result<Result<History, RequestError>, StoreError> {
     // A tombstone at the compacted revision is kept, so changes from that revision on can still be read.
     if after + 1 < compacted {
-        return Ok(Err(Refusal::Compacted {
+        return Ok(Err(RequestError::Compacted {
             requested: after + 1,
             compacted,
         }));
@@ -107,7 +107,7 @@ pub(crate) fn read(
             up_to: after,
         }));
     }
-    let (found, up_to) = wanted(engine, after + 1..=up_to, limit.max(1), wants)?;
+    let (found, up_to) = matching_changes(engine, after + 1..=up_to, limit.max(1), filter)?;
     let mut sets: Vec<Arc<ChangeSet>> = Vec::new();
     let mut current = ChangeSet {
         revision: 0,
@@ -132,20 +132,20 @@ pub(crate) fn read(
     Ok(Ok(History { sets, up_to }))
 }
 
-type Wanted = Vec<(i64, u32, Op, Box<[u8]>)>;
+type Matches = Vec<(i64, u32, Op, Box<[u8]>)>;
 
-/// The wanted changes in a range of revisions, and how far the search came.
-fn wanted(
+/// Returns the matching changes in a range of revisions, and the last revision scanned.
+fn matching_changes(
     engine: &dyn StateEngine,
     revisions: RangeInclusive<i64>,
     limit: usize,
-    wants: &mut dyn FnMut(&[u8]) -> bool,
-) -> Result<(Wanted, i64), StoreError> {
+    filter: &mut dyn FnMut(&[u8]) -> bool,
+) -> Result<(Matches, i64), StoreError> {
     let (first, last) = revisions.into_inner();
-    let mut found: Wanted = Vec::new();
+    let mut found: Matches = Vec::new();
     let (mut sets, mut seen) = (0, 0);
     let (mut reading, mut up_to) = (first - 1, last);
-    let mut fault = None;
+    let mut failure = None;
     let from = schema::log_bound(first);
     let to = schema::log_bound(last + 1);
     engine.scan(Family::Log, &from, Some(&to), &mut |key, value, _| {
@@ -153,19 +153,19 @@ fn wanted(
         let ((revision, sub), (op, key)) = match parsed {
             Ok(parsed) => parsed,
             Err(error) => {
-                fault = Some(error);
+                failure = Some(error);
                 return Step::Stop;
             }
         };
         if revision != reading {
-            if sets >= limit || seen >= limit.saturating_mul(SKIPPED_PER_SET) {
+            if sets >= limit || seen >= limit.saturating_mul(MAX_SCANNED_PER_SET) {
                 up_to = reading;
                 return Step::Stop;
             }
             reading = revision;
             seen += 1;
         }
-        if wants(key) {
+        if filter(key) {
             if found.last().is_none_or(|&(last, ..)| last != revision) {
                 sets += 1;
             }
@@ -173,13 +173,13 @@ fn wanted(
         }
         Step::Next
     })?;
-    match fault {
-        Some(fault) => Err(fault),
+    match failure {
+        Some(failure) => Err(failure),
         None => Ok((found, up_to)),
     }
 }
 
-/// A change, and the version in force before its revision: the next older plain item of `kv`.
+/// A change, and the version in effect before its revision: the next older plain item of `kv`.
 fn change(
     engine: &dyn StateEngine,
     compacted: i64,
@@ -194,13 +194,13 @@ fn change(
     schema::put_kv_key(&mut from, key, revision);
     schema::put_kv_after(&mut to, key);
     let (mut record, mut previous) = (None, None);
-    let mut fault = None;
+    let mut failure = None;
     engine.scan(Family::Kv, &from, Some(&to), &mut |key, value, _| {
         let step = (|| {
             let found = schema::split_kv_key(key)?;
             let (found_op, found_sub, version) = schema::kv_value(value)?;
             if found.mod_revision == revision {
-                // First comes the last write of the key in this revision, behind it the writes that it superseded.
+                // First comes the last write of the key in this revision, after it the writes that it superseded.
                 if (found_op, found_sub) == (op, sub) {
                     record = Some(version);
                 }
@@ -212,15 +212,16 @@ fn change(
             Ok(Step::Stop)
         })();
         step.unwrap_or_else(|error| {
-            fault = Some(error);
+            failure = Some(error);
             Step::Stop
         })
     })?;
-    if let Some(fault) = fault {
-        return Err(fault);
+    if let Some(failure) = failure {
+        return Err(failure);
     }
-    let record = record
-        .ok_or_else(|| StoreError::damaged("a change in family log has no version in family kv"))?;
+    let record = record.ok_or_else(|| {
+        StoreError::corrupt("a change in column family log has no version in family kv")
+    })?;
     let creates = op == Op::Put && record.create_revision() == revision;
     let previous = previous
         .filter(|_| !creates && revision > compacted)
@@ -241,8 +242,8 @@ fn change(
     })
 }
 
-/// Visits the versions of `key` up to a revision, the newest first, until `visit` says no. Ends with the version in
-/// force at the compacted revision: older ones are gone, or will be soon.
+/// Visits the versions of `key` up to a revision, latest first, until `visit` returns false. Ends with the version in
+/// effect at the compacted revision: older ones are subject to GC.
 pub(crate) fn versions(
     engine: &dyn StateEngine,
     compacted: i64,
@@ -256,7 +257,7 @@ pub(crate) fn versions(
     );
     schema::put_kv_key(&mut from, key, up_to);
     schema::put_kv_after(&mut to, key);
-    let mut fault = None;
+    let mut failure = None;
     engine.scan(Family::Kv, &from, Some(&to), &mut |key, value, _| {
         let step = (|| {
             let found = schema::split_kv_key(key)?;
@@ -270,27 +271,27 @@ pub(crate) fn versions(
                 return Ok(Step::Stop);
             }
             let stamp = schema::kv_stamp(value)?;
-            let goes_on = visit(Version {
+            let should_continue = visit(Version {
                 record,
                 is_delete,
                 time_ms: stamp.time_ms,
                 author: stamp.author.to_owned(),
             });
-            Ok(if goes_on && found.mod_revision > compacted {
+            Ok(if should_continue && found.mod_revision > compacted {
                 Step::Next
             } else {
                 Step::Stop
             })
         })();
         step.unwrap_or_else(|error| {
-            fault = Some(error);
+            failure = Some(error);
             Step::Stop
         })
     })?;
-    fault.map_or(Ok(()), Err)
+    failure.map_or(Ok(()), Err)
 }
 
-/// The version of `key` that is in force at `revision`.
+/// The version of `key` that is in effect at `revision`.
 pub(crate) fn version_at(
     engine: &dyn StateEngine,
     key: &[u8],

@@ -1,25 +1,25 @@
 //! All live keys in memory: a copy-on-write B+tree with subtree counts.
 //!
-//! - Cloning an index costs one increment and gives a root that never changes again.
-//! - A node that only one index holds is changed in place; a shared one is copied first.
-//! - Every key is in one leaf; leaves stand in key order, are never empty and all equally deep.
-//! - A separator is the shortest key that divides two neighbours: above all keys to its left, not above those to
-//!   its right. It is a copy, so that it pins no record.
-//! - Counts make the number of keys in a range cost O(log n).
+//! - Cloning an index costs one increment and yields an immutable root.
+//! - A node that only one index holds is modified in place; a shared one is copied first.
+//! - Every key is in one leaf; leaves are in key order, never empty, and all at the same depth.
+//! - A separator is the shortest key that divides two siblings: greater than all keys to its left, and not greater than
+//!   those to its right. It is a copy, so that it pins no record.
+//! - With the counts, counting the keys in a range costs O(log n).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use smallvec::SmallVec;
 
-use crate::mvcc::heads::{Heads, WIDTH, common_len};
+use crate::mvcc::heads::{Heads, NODE_WIDTH, common_len};
 use crate::mvcc::range::Interval;
-use crate::types::record::Tip;
+use crate::types::record::IndexEntry;
 
-/// How full [`Builder`] leaves nodes, so that the first inserts do not split them all.
-const BUILT: usize = 28;
-/// A node with fewer items than this is merged with a neighbour, if both fit.
-const SPARSE: usize = 8;
+/// The fill of nodes from [`Builder`], chosen so that the first inserts do not split them all.
+const BUILDER_FILL: usize = 28;
+/// A node with fewer items than this is merged with a sibling, if both fit.
+const MERGE_THRESHOLD: usize = 8;
 
 /// The live keys of one revision.
 #[derive(Clone, Debug, Default)]
@@ -36,7 +36,7 @@ enum Node {
 
 #[derive(Debug)]
 struct Leaf {
-    tips: SmallVec<[Tip; WIDTH]>,
+    entries: SmallVec<[IndexEntry; NODE_WIDTH]>,
     heads: Heads,
     /// Read since the clock hand last passed.
     used: AtomicBool,
@@ -44,19 +44,19 @@ struct Leaf {
 
 #[derive(Clone, Debug)]
 struct Inner {
-    /// One less than children.
-    separators: SmallVec<[Arc<[u8]>; WIDTH]>,
+    /// One fewer than there are children.
+    separators: SmallVec<[Arc<[u8]>; NODE_WIDTH]>,
     heads: Heads,
-    children: SmallVec<[Node; WIDTH]>,
+    children: SmallVec<[Node; NODE_WIDTH]>,
     /// Keys below each child.
-    counts: SmallVec<[usize; WIDTH]>,
+    counts: SmallVec<[usize; NODE_WIDTH]>,
 }
 
-/// What an insert did to a node.
+/// The result of an insert into a node.
 enum Inserted {
-    Replaced(Tip),
+    Replaced(IndexEntry),
     Added,
-    /// The node was full: what stands right of the separator is in a new node.
+    /// The node was full: the keys to the right of the separator moved to a new node.
     Split(Arc<[u8]>, Node),
 }
 
@@ -66,61 +66,62 @@ impl Index {
         self.len
     }
 
-    /// Whether there is no key.
+    /// Returns whether there is no key.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// The revisions at which a key was created and last changed. None if there is no such key.
+    /// The revisions at which a key was created and last changed. Returns `None` if there is no such key.
     pub fn revisions(&self, key: &[u8]) -> Option<(i64, i64)> {
-        let tags = self.get(key)?.tags();
-        Some((tags.create_revision, tags.mod_revision))
+        let meta = self.get(key)?.meta();
+        Some((meta.create_revision, meta.mod_revision))
     }
 
     /// The encoded size of a live key with its value, even if the value is not in memory; 0 if there is no such key.
     pub fn stored_len(&self, key: &[u8]) -> usize {
-        let len = self.get(key).map_or(0, Tip::encoded_len);
+        let len = self.get(key).map_or(0, IndexEntry::encoded_len);
         usize::try_from(len).unwrap_or(usize::MAX)
     }
 
-    pub(crate) fn get(&self, key: &[u8]) -> Option<&Tip> {
+    pub(crate) fn get(&self, key: &[u8]) -> Option<&IndexEntry> {
         let mut node = self.root.as_ref()?;
         loop {
             match node {
                 Node::Inner(inner) => node = &inner.children[inner.child_of(key)],
                 Node::Leaf(leaf) => {
                     leaf.mark_used();
-                    return leaf.find(key).ok().map(|place| &leaf.tips[place]);
+                    return leaf.find(key).ok().map(|pos| &leaf.entries[pos]);
                 }
             }
         }
     }
 
-    /// Sets a key; returns its former tip.
-    pub(crate) fn insert(&mut self, tip: Tip) -> Option<Tip> {
-        let key = tip.clone();
-        self.update(key.key(), |_| tip)
+    /// Sets a key; returns its previous index entry.
+    pub(crate) fn insert(&mut self, entry: IndexEntry) -> Option<IndexEntry> {
+        let key = entry.clone();
+        self.update(key.key(), |_| entry)
     }
 
-    /// Sets a key to what `make` returns for its former tip, in one descent; returns the former tip.
+    /// Sets a key to what `build` returns for its previous index entry, in one descent; returns the previous index
+    /// entry.
     pub(crate) fn update(
         &mut self,
         key: &[u8],
-        make: impl FnOnce(Option<&Tip>) -> Tip,
-    ) -> Option<Tip> {
+        build: impl FnOnce(Option<&IndexEntry>) -> IndexEntry,
+    ) -> Option<IndexEntry> {
         let Some(root) = &mut self.root else {
-            let tips = SmallVec::from_iter([make(None)]);
-            self.root = Some(Node::Leaf(Arc::new(Leaf::of(tips, true))));
+            let entries = SmallVec::from_iter([build(None)]);
+            self.root = Some(Node::Leaf(Arc::new(Leaf::new(entries, true))));
             self.len = 1;
             return None;
         };
-        match root.update(key, make) {
-            Inserted::Replaced(former) => return Some(former),
+        match root.update(key, build) {
+            Inserted::Replaced(prev) => return Some(prev),
             Inserted::Added => {}
             Inserted::Split(separator, right) => {
                 let left = root.clone();
                 let right_count = right.count();
-                *root = Node::Inner(Arc::new(Inner::of(
+                *root = Node::Inner(Arc::new(Inner::new(
                     SmallVec::from_iter([separator]),
                     SmallVec::from_iter([left, right]),
                     SmallVec::from_iter([self.len + 1 - right_count, right_count]),
@@ -131,11 +132,11 @@ impl Index {
         None
     }
 
-    /// Removes a key; returns its former tip.
-    pub(crate) fn remove(&mut self, key: &[u8]) -> Option<Tip> {
+    /// Removes a key; returns its previous index entry.
+    pub(crate) fn remove(&mut self, key: &[u8]) -> Option<IndexEntry> {
         let root = self.root.as_mut()?;
         // If the key is missing, the path must not be copied.
-        let former = if root.contains(key) {
+        let prev = if root.contains(key) {
             root.remove(key)?
         } else {
             return None;
@@ -150,7 +151,7 @@ impl Index {
                 self.root = Some(inner.children[0].clone());
             }
         }
-        Some(former)
+        Some(prev)
     }
 
     /// Number of keys in an interval.
@@ -173,66 +174,66 @@ impl Index {
                     rank += inner.counts[..child].iter().sum::<usize>();
                     node = &inner.children[child];
                 }
-                Node::Leaf(leaf) => return rank + leaf.find(key).unwrap_or_else(|place| place),
+                Node::Leaf(leaf) => return rank + leaf.find(key).unwrap_or_else(|pos| pos),
             }
         }
     }
 
-    /// The tips in an interval, in key order.
+    /// The index entries in an interval, in key order.
     pub(crate) fn range(&self, interval: &Interval<'_>) -> Range<'_> {
-        // Counting first spares a comparison, and so a cache miss, per item.
+        // Counting first saves a comparison, and so a cache miss, per item.
         let mut range = Range {
             path: SmallVec::new(),
-            tips: [].iter(),
-            left: self.count(interval),
+            entries: [].iter(),
+            remaining: self.count(interval),
             marks: true,
         };
-        if let (Some(root), true) = (&self.root, range.left > 0) {
+        if let (Some(root), true) = (&self.root, range.remaining > 0) {
             range.descend(root, interval.start);
         }
         range
     }
 
-    /// The leaf that the clock hand reaches from `key` on: whether it was used since the last time, and its tips.
-    pub(crate) fn clock(&self, key: &[u8]) -> Option<(bool, &[Tip])> {
+    /// Advances the clock hand to the leaf at or after `key`. Returns and clears its used flag, with its entries.
+    pub(crate) fn clock(&self, key: &[u8]) -> Option<(bool, &[IndexEntry])> {
         let interval = Interval {
             start: key,
             end: None,
         };
         let mut range = Range {
             path: SmallVec::new(),
-            tips: [].iter(),
-            left: self.count(&interval),
+            entries: [].iter(),
+            remaining: self.count(&interval),
             marks: false,
         };
-        if range.left == 0 {
+        if range.remaining == 0 {
             return None;
         }
         let mut leaf = range.descend(self.root.as_ref()?, key);
-        if range.tips.as_slice().is_empty() {
+        if range.entries.as_slice().is_empty() {
             leaf = range.next_leaf();
         }
         leaf.map(|leaf| {
             (
                 leaf.used.swap(false, Ordering::Relaxed),
-                range.tips.as_slice(),
+                range.entries.as_slice(),
             )
         })
     }
 }
 
 impl Node {
-    /// Tips of a leaf, children of an inner node.
+    /// Index entries of a leaf, children of an inner node.
     fn width(&self) -> usize {
         match self {
-            Self::Leaf(leaf) => leaf.tips.len(),
+            Self::Leaf(leaf) => leaf.entries.len(),
             Self::Inner(inner) => inner.children.len(),
         }
     }
 
     fn count(&self) -> usize {
         match self {
-            Self::Leaf(leaf) => leaf.tips.len(),
+            Self::Leaf(leaf) => leaf.entries.len(),
             Self::Inner(inner) => inner.counts.iter().sum(),
         }
     }
@@ -247,20 +248,24 @@ impl Node {
         }
     }
 
-    fn update(&mut self, key: &[u8], make: impl FnOnce(Option<&Tip>) -> Tip) -> Inserted {
+    fn update(
+        &mut self,
+        key: &[u8],
+        build: impl FnOnce(Option<&IndexEntry>) -> IndexEntry,
+    ) -> Inserted {
         match self {
-            Self::Leaf(leaf) => Arc::make_mut(leaf).update(key, make),
-            Self::Inner(inner) => Arc::make_mut(inner).update(key, make),
+            Self::Leaf(leaf) => Arc::make_mut(leaf).update(key, build),
+            Self::Inner(inner) => Arc::make_mut(inner).update(key, build),
         }
     }
 
-    fn remove(&mut self, key: &[u8]) -> Option<Tip> {
+    fn remove(&mut self, key: &[u8]) -> Option<IndexEntry> {
         match self {
             Self::Leaf(leaf) => {
-                let place = leaf.find(key).ok()?;
+                let pos = leaf.find(key).ok()?;
                 let leaf = Arc::make_mut(leaf);
-                leaf.heads.remove(place);
-                Some(leaf.tips.remove(place))
+                leaf.heads.remove(pos);
+                Some(leaf.entries.remove(pos))
             }
             Self::Inner(inner) => Arc::make_mut(inner).remove(key),
         }
@@ -268,62 +273,69 @@ impl Node {
 }
 
 impl Leaf {
-    fn of(tips: SmallVec<[Tip; WIDTH]>, used: bool) -> Self {
-        let heads = Heads::of(tips.iter().map(Tip::key));
+    fn new(entries: SmallVec<[IndexEntry; NODE_WIDTH]>, used: bool) -> Self {
+        let heads = Heads::new(entries.iter().map(IndexEntry::key));
         Self {
-            tips,
+            entries,
             heads,
             used: AtomicBool::new(used),
         }
     }
 
     fn find(&self, key: &[u8]) -> Result<usize, usize> {
-        self.heads.search(key, |place| self.tips[place].key())
+        self.heads.search(key, |pos| self.entries[pos].key())
     }
 
     fn mark_used(&self) {
-        // A store would take the cache line from other readers each time.
+        // An unconditional store would invalidate the cache line for other readers.
         if !self.used.load(Ordering::Relaxed) {
             self.used.store(true, Ordering::Relaxed);
         }
     }
 
-    fn update(&mut self, key: &[u8], make: impl FnOnce(Option<&Tip>) -> Tip) -> Inserted {
+    fn update(
+        &mut self,
+        key: &[u8],
+        build: impl FnOnce(Option<&IndexEntry>) -> IndexEntry,
+    ) -> Inserted {
         *self.used.get_mut() = true;
-        let place = match self.find(key) {
-            Ok(place) => {
-                let tip = make(Some(&self.tips[place]));
-                return Inserted::Replaced(std::mem::replace(&mut self.tips[place], tip));
+        let pos = match self.find(key) {
+            Ok(pos) => {
+                let entry = build(Some(&self.entries[pos]));
+                return Inserted::Replaced(std::mem::replace(&mut self.entries[pos], entry));
             }
-            Err(place) => place,
+            Err(pos) => pos,
         };
-        let tip = make(None);
-        if self.tips.len() < WIDTH {
-            self.insert(place, tip);
+        let entry = build(None);
+        if self.entries.len() < NODE_WIDTH {
+            self.insert(pos, entry);
             return Inserted::Added;
         }
-        let right = if place == WIDTH {
-            // Keys that arrive in order leave full nodes behind.
-            Self::of(SmallVec::from_iter([tip]), true)
+        let right = if pos == NODE_WIDTH {
+            // Sequential inserts leave full nodes.
+            Self::new(SmallVec::from_iter([entry]), true)
         } else {
-            let right = self.tips.drain(WIDTH / 2..).collect();
-            self.heads = Heads::of(self.tips.iter().map(Tip::key));
-            let mut right = Self::of(right, true);
-            match place.checked_sub(WIDTH / 2) {
-                Some(place @ 1..) => right.insert(place, tip),
-                _ => self.insert(place, tip),
+            let right = self.entries.drain(NODE_WIDTH / 2..).collect();
+            self.heads = Heads::new(self.entries.iter().map(IndexEntry::key));
+            let mut right = Self::new(right, true);
+            match pos.checked_sub(NODE_WIDTH / 2) {
+                Some(pos @ 1..) => right.insert(pos, entry),
+                _ => self.insert(pos, entry),
             }
             right
         };
-        let separator = shortest_between(self.tips[self.tips.len() - 1].key(), right.tips[0].key());
+        let separator = shortest_between(
+            self.entries[self.entries.len() - 1].key(),
+            right.entries[0].key(),
+        );
         Inserted::Split(separator, Node::Leaf(Arc::new(right)))
     }
 
-    fn insert(&mut self, place: usize, tip: Tip) {
-        let begins_alike = self.heads.insert(place, tip.key(), self.tips[0].key());
-        self.tips.insert(place, tip);
-        if !begins_alike {
-            self.heads = Heads::of(self.tips.iter().map(Tip::key));
+    fn insert(&mut self, pos: usize, entry: IndexEntry) {
+        let has_prefix = self.heads.insert(pos, entry.key(), self.entries[0].key());
+        self.entries.insert(pos, entry);
+        if !has_prefix {
+            self.heads = Heads::new(self.entries.iter().map(IndexEntry::key));
         }
     }
 }
@@ -332,7 +344,7 @@ impl Clone for Leaf {
     fn clone(&self) -> Self {
         let used = AtomicBool::new(self.used.load(Ordering::Relaxed));
         Self {
-            tips: self.tips.clone(),
+            entries: self.entries.clone(),
             heads: self.heads.clone(),
             used,
         }
@@ -340,12 +352,12 @@ impl Clone for Leaf {
 }
 
 impl Inner {
-    fn of(
-        separators: SmallVec<[Arc<[u8]>; WIDTH]>,
-        children: SmallVec<[Node; WIDTH]>,
-        counts: SmallVec<[usize; WIDTH]>,
+    fn new(
+        separators: SmallVec<[Arc<[u8]>; NODE_WIDTH]>,
+        children: SmallVec<[Node; NODE_WIDTH]>,
+        counts: SmallVec<[usize; NODE_WIDTH]>,
     ) -> Self {
-        let heads = Heads::of(separators.iter().map(|separator| &**separator));
+        let heads = Heads::new(separators.iter().map(|separator| &**separator));
         Self {
             separators,
             heads,
@@ -354,46 +366,50 @@ impl Inner {
         }
     }
 
-    fn read_heads(&mut self) {
-        self.heads = Heads::of(self.separators.iter().map(|separator| &**separator));
+    fn rebuild_heads(&mut self) {
+        self.heads = Heads::new(self.separators.iter().map(|separator| &**separator));
     }
 
     /// The child whose keys include `key`, if any do.
     fn child_of(&self, key: &[u8]) -> usize {
-        match self.heads.search(key, |place| &self.separators[place]) {
+        match self.heads.search(key, |pos| &self.separators[pos]) {
             Ok(equal) => equal + 1,
-            Err(place) => place,
+            Err(pos) => pos,
         }
     }
 
-    fn update(&mut self, key: &[u8], make: impl FnOnce(Option<&Tip>) -> Tip) -> Inserted {
-        let place = self.child_of(key);
-        match self.children[place].update(key, make) {
-            Inserted::Replaced(former) => Inserted::Replaced(former),
+    fn update(
+        &mut self,
+        key: &[u8],
+        build: impl FnOnce(Option<&IndexEntry>) -> IndexEntry,
+    ) -> Inserted {
+        let pos = self.child_of(key);
+        match self.children[pos].update(key, build) {
+            Inserted::Replaced(prev) => Inserted::Replaced(prev),
             Inserted::Added => {
-                self.counts[place] += 1;
+                self.counts[pos] += 1;
                 Inserted::Added
             }
             Inserted::Split(separator, right) => {
                 let right_count = right.count();
-                self.counts[place] = self.counts[place] + 1 - right_count;
-                self.add(place, separator, right, right_count)
+                self.counts[pos] = self.counts[pos] + 1 - right_count;
+                self.add(pos, separator, right, right_count)
             }
         }
     }
 
-    /// Adds a child behind the one at `place`; splits when full.
-    fn add(&mut self, place: usize, separator: Arc<[u8]>, child: Node, count: usize) -> Inserted {
-        if self.children.len() < WIDTH {
-            self.insert(place, separator, child, count);
+    /// Adds a child after the one at `pos`; splits when full.
+    fn add(&mut self, pos: usize, separator: Arc<[u8]>, child: Node, count: usize) -> Inserted {
+        if self.children.len() < NODE_WIDTH {
+            self.insert(pos, separator, child, count);
             return Inserted::Added;
         }
-        let cut = if place + 1 == WIDTH {
-            WIDTH - 1
+        let cut = if pos + 1 == NODE_WIDTH {
+            NODE_WIDTH - 1
         } else {
-            WIDTH / 2
+            NODE_WIDTH / 2
         };
-        let mut right = Self::of(
+        let mut right = Self::new(
             self.separators.drain(cut..).collect(),
             self.children.drain(cut..).collect(),
             self.counts.drain(cut..).collect(),
@@ -401,46 +417,46 @@ impl Inner {
         let middle = self
             .separators
             .pop()
-            .expect("a full node is cut behind its first separator");
-        self.read_heads();
-        match place.checked_sub(cut) {
-            Some(place) => right.insert(place, separator, child, count),
-            None => self.insert(place, separator, child, count),
+            .expect("a full node is split after its first separator");
+        self.rebuild_heads();
+        match pos.checked_sub(cut) {
+            Some(pos) => right.insert(pos, separator, child, count),
+            None => self.insert(pos, separator, child, count),
         }
         Inserted::Split(middle, Node::Inner(Arc::new(right)))
     }
 
-    fn insert(&mut self, place: usize, separator: Arc<[u8]>, child: Node, count: usize) {
+    fn insert(&mut self, pos: usize, separator: Arc<[u8]>, child: Node, count: usize) {
         let other = self.separators.first();
-        let begins_alike = other.is_some_and(|other| self.heads.insert(place, &separator, other));
-        self.separators.insert(place, separator);
-        self.children.insert(place + 1, child);
-        self.counts.insert(place + 1, count);
-        if !begins_alike {
-            self.read_heads();
+        let has_prefix = other.is_some_and(|other| self.heads.insert(pos, &separator, other));
+        self.separators.insert(pos, separator);
+        self.children.insert(pos + 1, child);
+        self.counts.insert(pos + 1, count);
+        if !has_prefix {
+            self.rebuild_heads();
         }
     }
 
-    fn remove(&mut self, key: &[u8]) -> Option<Tip> {
-        let place = self.child_of(key);
-        let former = self.children[place].remove(key)?;
-        self.counts[place] -= 1;
-        let width = self.children[place].width();
+    fn remove(&mut self, key: &[u8]) -> Option<IndexEntry> {
+        let pos = self.child_of(key);
+        let prev = self.children[pos].remove(key)?;
+        self.counts[pos] -= 1;
+        let width = self.children[pos].width();
         if width == 0 {
-            self.children.remove(place);
-            self.counts.remove(place);
+            self.children.remove(pos);
+            self.counts.remove(pos);
             if !self.separators.is_empty() {
-                self.separators.remove(place.saturating_sub(1));
-                self.heads.remove(place.saturating_sub(1));
+                self.separators.remove(pos.saturating_sub(1));
+                self.heads.remove(pos.saturating_sub(1));
             }
-        } else if width < SPARSE && self.children.len() > 1 {
-            // Merge with the right neighbour; the last child merges with its left one.
-            let left = place.min(self.children.len() - 2);
-            if self.children[left].width() + self.children[left + 1].width() <= WIDTH / 4 * 3 {
+        } else if width < MERGE_THRESHOLD && self.children.len() > 1 {
+            // Merge with the right sibling; the last child merges with its left one.
+            let left = pos.min(self.children.len() - 2);
+            if self.children[left].width() + self.children[left + 1].width() <= NODE_WIDTH / 4 * 3 {
                 self.merge(left);
             }
         }
-        Some(former)
+        Some(prev)
     }
 
     fn merge(&mut self, left: usize) {
@@ -451,8 +467,8 @@ impl Inner {
         match (&mut self.children[left], right) {
             (Node::Leaf(left), Node::Leaf(right)) => {
                 let left = Arc::make_mut(left);
-                left.tips.extend(right.tips.iter().cloned());
-                left.heads = Heads::of(left.tips.iter().map(Tip::key));
+                left.entries.extend(right.entries.iter().cloned());
+                left.heads = Heads::new(left.entries.iter().map(IndexEntry::key));
             }
             (Node::Inner(left), Node::Inner(right)) => {
                 let left = Arc::make_mut(left);
@@ -460,20 +476,20 @@ impl Inner {
                 left.separators.extend(right.separators.iter().cloned());
                 left.children.extend(right.children.iter().cloned());
                 left.counts.extend(right.counts.iter().copied());
-                left.read_heads();
+                left.rebuild_heads();
             }
-            _ => unreachable!("neighbours are equally deep"),
+            _ => unreachable!("siblings have the same depth"),
         }
     }
 }
 
-/// Tips in key order.
+/// Index entries in key order.
 pub(crate) struct Range<'a> {
     /// The inner nodes above the current leaf, each with the next child to visit.
     path: SmallVec<[(&'a Inner, usize); 8]>,
-    tips: std::slice::Iter<'a, Tip>,
-    left: usize,
-    /// Whether reading counts as use.
+    entries: std::slice::Iter<'a, IndexEntry>,
+    remaining: usize,
+    /// Whether iterating marks leaves as used.
     marks: bool,
 }
 
@@ -487,8 +503,8 @@ impl<'a> Range<'a> {
                     node = &inner.children[child];
                 }
                 Node::Leaf(leaf) => {
-                    let place = leaf.find(from).unwrap_or_else(|place| place);
-                    self.enter(leaf, place);
+                    let pos = leaf.find(from).unwrap_or_else(|pos| pos);
+                    self.enter(leaf, pos);
                     return Some(leaf);
                 }
             }
@@ -513,59 +529,59 @@ impl<'a> Range<'a> {
         }
     }
 
-    fn enter(&mut self, leaf: &'a Leaf, place: usize) {
+    fn enter(&mut self, leaf: &'a Leaf, pos: usize) {
         if self.marks {
             leaf.mark_used();
         }
-        self.tips = leaf.tips[place..].iter();
+        self.entries = leaf.entries[pos..].iter();
     }
 }
 
 impl<'a> Iterator for Range<'a> {
-    type Item = &'a Tip;
+    type Item = &'a IndexEntry;
 
-    fn next(&mut self) -> Option<&'a Tip> {
-        if self.left == 0 {
+    fn next(&mut self) -> Option<&'a IndexEntry> {
+        if self.remaining == 0 {
             return None;
         }
-        self.left -= 1;
+        self.remaining -= 1;
         loop {
-            match self.tips.next() {
-                Some(tip) => return Some(tip),
+            match self.entries.next() {
+                Some(entry) => return Some(entry),
                 None => self.next_leaf()?,
             };
         }
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
-        (self.left, Some(self.left))
+        (self.remaining, Some(self.remaining))
     }
 }
 
 impl ExactSizeIterator for Range<'_> {}
 
-/// Builds an index from tips in key order, one leaf after the other.
+/// Builds an index from index entries in key order, one leaf after the other.
 #[derive(Default)]
 pub(crate) struct Builder {
-    tips: SmallVec<[Tip; WIDTH]>,
+    entries: SmallVec<[IndexEntry; NODE_WIDTH]>,
     leaves: Vec<(Arc<[u8]>, Node, usize)>,
-    last: Option<Tip>,
+    last: Option<IndexEntry>,
     len: usize,
 }
 
 impl Builder {
-    /// Adds a tip behind all others.
-    pub(crate) fn push(&mut self, tip: Tip) {
+    /// Adds an index entry after all others.
+    pub(crate) fn push(&mut self, entry: IndexEntry) {
         debug_assert!(
-            self.tips
+            self.entries
                 .last()
                 .or(self.last.as_ref())
-                .is_none_or(|l| l.key() < tip.key())
+                .is_none_or(|l| l.key() < entry.key())
         );
-        if self.tips.len() == BUILT {
+        if self.entries.len() == BUILDER_FILL {
             self.close_leaf();
         }
-        self.tips.push(tip);
+        self.entries.push(entry);
         self.len += 1;
     }
 
@@ -574,10 +590,10 @@ impl Builder {
         self.close_leaf();
         let mut level = self.leaves;
         while level.len() > 1 {
-            let mut above = Vec::with_capacity(level.len() / BUILT + 1);
+            let mut above = Vec::with_capacity(level.len() / BUILDER_FILL + 1);
             let mut nodes = level.into_iter().peekable();
             while nodes.peek().is_some() {
-                above.push(inner_of(nodes.by_ref().take(BUILT)));
+                above.push(build_inner(nodes.by_ref().take(BUILDER_FILL)));
             }
             level = above;
         }
@@ -588,8 +604,8 @@ impl Builder {
     }
 
     fn close_leaf(&mut self) {
-        let tips = std::mem::take(&mut self.tips);
-        let (Some(first), Some(last)) = (tips.first(), tips.last()) else {
+        let entries = std::mem::take(&mut self.entries);
+        let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
             return;
         };
         let separator = match &self.last {
@@ -597,17 +613,17 @@ impl Builder {
             None => Arc::from([]),
         };
         self.last = Some(last.clone());
-        let count = tips.len();
+        let count = entries.len();
         self.leaves.push((
             separator,
-            Node::Leaf(Arc::new(Leaf::of(tips, false))),
+            Node::Leaf(Arc::new(Leaf::new(entries, false))),
             count,
         ));
     }
 }
 
-/// A node above others. The separator to its left is that of its first child.
-fn inner_of(nodes: impl Iterator<Item = (Arc<[u8]>, Node, usize)>) -> (Arc<[u8]>, Node, usize) {
+/// Builds an inner node. The separator to its left is that of its first child.
+fn build_inner(nodes: impl Iterator<Item = (Arc<[u8]>, Node, usize)>) -> (Arc<[u8]>, Node, usize) {
     let (mut separators, mut children, mut counts) = Default::default();
     let mut left_of = None;
     for (separator, child, count) in nodes {
@@ -619,7 +635,7 @@ fn inner_of(nodes: impl Iterator<Item = (Arc<[u8]>, Node, usize)>) -> (Arc<[u8]>
         SmallVec::push(&mut counts, count);
     }
     let count = counts.iter().sum();
-    let inner = Inner::of(separators, children, counts);
+    let inner = Inner::new(separators, children, counts);
     (
         left_of.unwrap_or_default(),
         Node::Inner(Arc::new(inner)),
@@ -627,7 +643,7 @@ fn inner_of(nodes: impl Iterator<Item = (Arc<[u8]>, Node, usize)>) -> (Arc<[u8]>
     )
 }
 
-/// The shortest key above `left` and not above `right`, of which `left` is the smaller.
+/// Returns the shortest key in `(left, right]`. Requires `left < right`.
 fn shortest_between(left: &[u8], right: &[u8]) -> Arc<[u8]> {
     Arc::from(&right[..(common_len(left, right) + 1).min(right.len())])
 }
@@ -644,8 +660,8 @@ mod tests {
 
     type Model = BTreeMap<Vec<u8>, i64>;
 
-    fn tip(key: &[u8], mod_revision: i64) -> Tip {
-        Tip::from(Record::new(&Fields {
+    fn entry(key: &[u8], mod_revision: i64) -> IndexEntry {
+        IndexEntry::from(Record::new(&Fields {
             key,
             mod_revision,
             ..Fields::default()
@@ -667,13 +683,13 @@ mod tests {
     fn check_shape(node: &Node, depth: usize, is_root: bool) -> usize {
         match node {
             Node::Leaf(leaf) => {
-                assert!(!leaf.tips.is_empty() && !leaf.tips.spilled());
+                assert!(!leaf.entries.is_empty() && !leaf.entries.spilled());
                 assert!(
-                    leaf.tips
+                    leaf.entries
                         .is_sorted_by(|left, right| left.key() < right.key())
                 );
-                for (place, tip) in leaf.tips.iter().enumerate() {
-                    assert_eq!(leaf.find(tip.key()), Ok(place));
+                for (pos, entry) in leaf.entries.iter().enumerate() {
+                    assert_eq!(leaf.find(entry.key()), Ok(pos));
                 }
                 depth
             }
@@ -709,7 +725,7 @@ mod tests {
         };
         let found: Vec<_> = index
             .range(&all)
-            .map(|tip| (tip.key().to_vec(), tip.mod_revision()))
+            .map(|entry| (entry.key().to_vec(), entry.mod_revision()))
             .collect();
         assert_eq!(found, model.clone().into_iter().collect::<Vec<_>>());
         for _ in 0..20 {
@@ -726,12 +742,12 @@ mod tests {
                 .collect();
             let found: Vec<_> = index
                 .range(&interval)
-                .map(|tip| tip.key().to_vec())
+                .map(|entry| entry.key().to_vec())
                 .collect();
             assert_eq!(found, expected);
             assert_eq!(index.count(&interval), expected.len());
             assert_eq!(
-                index.get(&start).map(Tip::mod_revision),
+                index.get(&start).map(IndexEntry::mod_revision),
                 model.get(&start).copied()
             );
         }
@@ -749,14 +765,14 @@ mod tests {
                 for step in 0..600 {
                     let key = random_key(&mut random);
                     if random.random_bool(grows) {
-                        let former = index.insert(tip(&key, step));
+                        let prev = index.insert(entry(&key, step));
                         assert_eq!(
-                            former.map(|tip| tip.mod_revision()),
+                            prev.map(|entry| entry.mod_revision()),
                             model.insert(key, step)
                         );
                     } else {
-                        let former = index.remove(&key);
-                        assert_eq!(former.map(|tip| tip.mod_revision()), model.remove(&key));
+                        let prev = index.remove(&key);
+                        assert_eq!(prev.map(|entry| entry.mod_revision()), model.remove(&key));
                     }
                     if random.random_bool(0.01) {
                         held.push((index.clone(), model.clone()));
@@ -780,7 +796,7 @@ mod tests {
         let mut model = Model::new();
         for number in 0..20_000_i64 {
             let key = number.to_be_bytes();
-            index.insert(tip(&key, number));
+            index.insert(entry(&key, number));
             model.insert(key.to_vec(), number);
         }
         check(&index, &model, &mut StdRng::seed_from_u64(1));
@@ -797,17 +813,17 @@ mod tests {
     #[test]
     fn an_index_from_the_builder_equals_one_made_by_inserts() {
         let mut random = StdRng::seed_from_u64(holdfast_testkit::seed());
-        for len in [0, 1, BUILT, BUILT + 1, 1000, 30_000] {
+        for len in [0, 1, BUILDER_FILL, BUILDER_FILL + 1, 1000, 30_000] {
             let model: Model = (0..len)
                 .map(|n| ((n as u64 * 7).to_be_bytes().to_vec(), n as i64))
                 .collect();
             let mut builder = Builder::default();
             model
                 .iter()
-                .for_each(|(key, &revision)| builder.push(tip(key, revision)));
+                .for_each(|(key, &revision)| builder.push(entry(key, revision)));
             let mut index = builder.finish();
             check(&index, &model, &mut random);
-            index.insert(tip(b"zz", 1));
+            index.insert(entry(b"zz", 1));
             assert_eq!(index.len(), len + 1);
         }
     }
@@ -815,15 +831,15 @@ mod tests {
     #[test]
     fn the_clock_visits_every_leaf_once_a_round_and_spares_used_leaves_once() {
         let mut builder = Builder::default();
-        (0..1000_u64).for_each(|number| builder.push(tip(&number.to_be_bytes(), 1)));
+        (0..1000_u64).for_each(|number| builder.push(entry(&number.to_be_bytes(), 1)));
         let index = builder.finish();
         index.get(&500_u64.to_be_bytes());
         let round = || {
             let (mut hand, mut used, mut seen) = (Vec::new(), 0, 0);
-            while let Some((is_used, tips)) = index.clock(&hand) {
+            while let Some((is_used, entries)) = index.clock(&hand) {
                 used += usize::from(is_used);
-                seen += tips.len();
-                hand = [tips.last().unwrap().key(), &[0]].concat();
+                seen += entries.len();
+                hand = [entries.last().unwrap().key(), &[0]].concat();
             }
             (used, seen)
         };

@@ -1,4 +1,4 @@
-//! Commands about leases.
+//! Lease commands.
 
 use holdfast_proto::command::LeaseExpiry;
 use holdfast_proto::etcd::etcdserverpb::{
@@ -6,35 +6,37 @@ use holdfast_proto::etcd::etcdserverpb::{
 };
 
 use super::writer::Writer;
-use crate::engine::Family;
-use crate::lease::{LeaseChange, Term};
+use crate::lease::LeaseChange;
 use crate::schema;
+use crate::schema::Family;
 use crate::types::feature_level;
-use crate::types::response::Refusal;
+use crate::types::lease_ttl::LeaseTtl;
+use crate::types::response::RequestError;
 
 impl Writer<'_> {
-    /// Adds a lease, for the entry at `index`.
+    /// Grants a lease; `index` is that of the log entry.
     pub(crate) fn lease_grant(
         &mut self,
         request: &LeaseGrantRequest,
         index: u64,
-    ) -> Result<LeaseGrantResponse, Refusal> {
+    ) -> Result<LeaseGrantResponse, RequestError> {
         let (id, ttl) = (request.id, request.ttl);
-        let generation = if self.level >= feature_level::LEASE_GENERATIONS {
+        let generation = if self.feature_level >= feature_level::LEASE_GENERATIONS {
             index
         } else {
             0
         };
-        let term = Term {
+        let lease_ttl = LeaseTtl {
             ttl,
             remaining: 0,
             generation,
         };
-        if !self.leases.grant(id, term) {
-            return Err(Refusal::LeaseExists(id));
+        if !self.leases.grant(id, lease_ttl) {
+            return Err(RequestError::LeaseExists(id));
         }
-        self.put_lease(id, term);
-        self.lease_changes.push(LeaseChange::Granted { id, term });
+        self.put_lease(id, lease_ttl);
+        self.lease_changes
+            .push(LeaseChange::Granted { id, lease_ttl });
         Ok(LeaseGrantResponse {
             header: self.header(),
             id,
@@ -43,48 +45,52 @@ impl Writer<'_> {
         })
     }
 
-    /// Ends a lease that has run out, unless its id belongs to a later grant by now.
+    /// Revokes an expired lease, unless its id has since been granted again.
     pub(crate) fn lease_expire(
         &mut self,
         expiry: &LeaseExpiry,
-    ) -> Result<LeaseRevokeResponse, Refusal> {
-        let lease = self.leases.term(expiry.id);
+    ) -> Result<LeaseRevokeResponse, RequestError> {
+        let lease = self.leases.lease_ttl(expiry.id);
         if lease.is_some_and(|lease| lease.generation != expiry.generation) {
-            return Err(Refusal::LeaseNotFound(expiry.id));
+            return Err(RequestError::LeaseNotFound(expiry.id));
         }
-        self.lease_end(expiry.id)
+        self.lease_revoke(expiry.id)
     }
 
-    /// Ends a lease: its keys are deleted, in their order, in one revision.
-    pub(crate) fn lease_end(&mut self, id: i64) -> Result<LeaseRevokeResponse, Refusal> {
-        let keys = self.leases.end(id).ok_or(Refusal::LeaseNotFound(id))?;
+    /// Revokes a lease and deletes its keys, in order, in one revision.
+    pub(crate) fn lease_revoke(&mut self, id: i64) -> Result<LeaseRevokeResponse, RequestError> {
+        let keys = self
+            .leases
+            .revoke(id)
+            .ok_or(RequestError::LeaseNotFound(id))?;
         for key in &keys {
             self.delete(key);
         }
         self.batch
             .delete(Family::Meta, |out| schema::put_lease_key(out, id));
-        self.lease_changes.push(LeaseChange::Ended { id });
+        self.lease_changes.push(LeaseChange::Revoked { id });
         Ok(LeaseRevokeResponse {
             header: self.header(),
         })
     }
 
-    /// Notes how much time leases have left. Ignores leases that have ended meanwhile.
+    /// Checkpoints the remaining TTL of leases. Ignores leases that no longer exist.
     pub(crate) fn lease_checkpoint(&mut self, checkpoints: &[LeaseCheckpoint]) {
         for checkpoint in checkpoints {
             let id = checkpoint.id;
-            if let Some(term) = self.leases.note(id, checkpoint.remaining_ttl) {
-                self.put_lease(id, term);
-                self.lease_changes.push(LeaseChange::Noted { id, term });
+            if let Some(lease_ttl) = self.leases.checkpoint(id, checkpoint.remaining_ttl) {
+                self.put_lease(id, lease_ttl);
+                self.lease_changes
+                    .push(LeaseChange::Checkpointed { id, lease_ttl });
             }
         }
     }
 
-    fn put_lease(&mut self, id: i64, term: Term) {
+    fn put_lease(&mut self, id: i64, lease_ttl: LeaseTtl) {
         self.batch.put(
             Family::Meta,
             |out| schema::put_lease_key(out, id),
-            |out| schema::put_lease(out, id, term),
+            |out| schema::put_lease(out, id, lease_ttl),
         );
     }
 }

@@ -1,7 +1,5 @@
-//! Multi-version keys: the index of live keys, and one file per verb.
+//! The MVCC key-value store: the index of live keys, reads, writes, history and garbage collection.
 
-pub(crate) mod by_value;
-pub mod chosen;
 pub(crate) mod compact;
 pub(crate) mod delete;
 pub(crate) mod double_buffer;
@@ -11,15 +9,17 @@ pub(crate) mod heads;
 pub mod history;
 pub mod index;
 pub(crate) mod lease;
-pub(crate) mod pace;
 pub mod pins;
 pub(crate) mod put;
 pub mod range;
-pub(crate) mod reach;
 pub(crate) mod read_txn;
 pub mod reader;
+pub mod response_budget;
 pub mod retained;
-pub(crate) mod retention;
-pub mod room;
+pub(crate) mod scan_estimate;
+pub mod selected_keys;
+pub(crate) mod sort_by_value;
+pub mod swap_engine;
 pub(crate) mod txn;
+pub(crate) mod work_budget;
 pub(crate) mod writer;

@@ -1,7 +1,7 @@
-//! Knows what running reads still need, so that compaction does not remove it.
+//! Tracks the revisions that running reads need, so that GC does not remove them.
 //!
-//! A view needs its own revision as long as anybody holds it: values that are not in memory are read from the engine. A
-//! read at an older revision holds a [`Pin`] for it. To hold a view costs nothing beyond the `Arc`.
+//! A view needs its own revision while it is held, because stripped values are read from the engine. A read at an older
+//! revision holds a [`Pin`] for it. Holding a view costs nothing beyond the `Arc`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
@@ -10,17 +10,16 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::reader::View;
 
-/// How many views are remembered before those that nobody holds any more are cleaned up.
-const FEW: usize = 64;
+/// The minimum queue length at which dropped views are pruned.
+const MIN_PRUNE_LEN: usize = 64;
 
-/// All running reads of one machine's state.
+/// All running reads of one state machine's state.
 #[derive(Debug, Default)]
 pub(crate) struct Pins {
     views: Mutex<Views>,
-    /// How many pins each revision has.
+    /// The number of pins per revision.
     revisions: Mutex<BTreeMap<i64, usize>>,
-    /// Held while something other than applying entries changes the engine's state: one step of a sweep, or the
-    /// installation of another state.
+    /// Held during engine writes other than applying entries: a GC step or a snapshot installation.
     exclusive: Mutex<()>,
 }
 
@@ -28,8 +27,8 @@ pub(crate) struct Pins {
 #[derive(Debug, Default)]
 struct Views {
     queue: VecDeque<(i64, Weak<View>)>,
-    /// How long the queue may get before it is cleaned: a long read must not keep all the views after its own.
-    clean_at: usize,
+    /// The queue length at which to prune: one long read must not make the queue grow without bound.
+    prune_at: usize,
 }
 
 /// Keeps one revision readable until it is dropped.
@@ -40,10 +39,10 @@ pub struct Pin {
 }
 
 impl Pins {
-    /// Remembers a view that is about to be published.
+    /// Registers a view that is about to be published.
     ///
-    /// The place where a view is published counts as a holder. When another view replaces it there, every reader that
-    /// has taken it is counted already.
+    /// The publishing `ArcSwap` counts as a holder. By the time another view replaces it there, every reader that
+    /// loaded it has been counted.
     pub(crate) fn published(&self, view: &Arc<View>) {
         let mut views = self.views.lock();
         views.trim();
@@ -59,7 +58,7 @@ impl Pins {
         }
     }
 
-    /// The oldest revision that a read needs; the newest revision if no read runs.
+    /// The oldest revision that a read needs; the latest revision if no read runs.
     pub(crate) fn oldest(&self) -> i64 {
         let pinned = self.revisions.lock().keys().next().copied();
         let mut views = self.views.lock();
@@ -69,7 +68,7 @@ impl Pins {
         oldest.unwrap_or(i64::MAX)
     }
 
-    /// See [`Pins::exclusive`].
+    /// Takes the lock that serializes GC steps and snapshot installations.
     pub(crate) fn exclusive(&self) -> MutexGuard<'_, ()> {
         self.exclusive.lock()
     }
@@ -81,9 +80,9 @@ impl Views {
         while self.queue.front().is_some_and(|view| !is_held(view)) {
             self.queue.pop_front();
         }
-        if self.queue.len() >= self.clean_at.max(FEW) {
+        if self.queue.len() >= self.prune_at.max(MIN_PRUNE_LEN) {
             self.queue.retain(is_held);
-            self.clean_at = self.queue.len() * 2;
+            self.prune_at = self.queue.len() * 2;
         }
     }
 }
@@ -114,21 +113,21 @@ mod tests {
     use super::*;
     use crate::engine::memory::MemoryEngine;
     use crate::mvcc::index::Index;
-    use crate::mvcc::retained::Edits;
-    use crate::types::response::Operations;
+    use crate::mvcc::retained::EditCounts;
+    use crate::types::response::OperationCounts;
 
     fn view(revision: i64) -> Arc<View> {
         Arc::new(View {
             revision,
             compact_revision: -1,
             applied: None,
-            level: crate::types::feature_level::OLDEST,
+            feature_level: crate::types::feature_level::OLDEST,
             index: Index::default(),
             engine: Arc::new(MemoryEngine::new()),
             cached_bytes: 0,
             index_bytes: 0,
-            edits: Edits::default(),
-            operations: Operations::default(),
+            edits: EditCounts::default(),
+            operations: OperationCounts::default(),
             alarms: Arc::default(),
             members: Arc::default(),
             auth: Arc::default(),
@@ -136,23 +135,23 @@ mod tests {
         })
     }
 
-    fn publish(pins: &Pins, place: &ArcSwap<View>, revision: i64) {
+    fn publish(pins: &Pins, slot: &ArcSwap<View>, revision: i64) {
         let view = view(revision);
         pins.published(&view);
-        place.store(view);
+        slot.store(view);
     }
 
     #[test]
     fn the_oldest_held_view_counts_and_the_newest_view_is_always_held() {
-        let (pins, place) = (Pins::default(), ArcSwap::new(view(0)));
+        let (pins, slot) = (Pins::default(), ArcSwap::new(view(0)));
         assert_eq!(pins.oldest(), i64::MAX);
-        publish(&pins, &place, 1);
+        publish(&pins, &slot, 1);
         assert_eq!(pins.oldest(), 1);
-        let first = place.load_full();
-        publish(&pins, &place, 2);
+        let first = slot.load_full();
+        publish(&pins, &slot, 2);
         // Without a reference count of its own: short reads take views like this.
-        let second = place.load();
-        publish(&pins, &place, 3);
+        let second = slot.load();
+        publish(&pins, &slot, 3);
         assert_eq!(pins.oldest(), 1);
         drop(first);
         assert_eq!(pins.oldest(), 2);
@@ -162,8 +161,8 @@ mod tests {
 
     #[test]
     fn a_revision_stays_pinned_until_all_its_pins_are_dropped() {
-        let (pins, place) = (Arc::new(Pins::default()), ArcSwap::new(view(0)));
-        publish(&pins, &place, 9);
+        let (pins, slot) = (Arc::new(Pins::default()), ArcSwap::new(view(0)));
+        publish(&pins, &slot, 9);
         let (one, other, newer) = (pins.pin(4), pins.pin(4), pins.pin(7));
         assert_eq!((one.revision(), pins.oldest()), (4, 4));
         drop(one);
@@ -177,13 +176,13 @@ mod tests {
 
     #[test]
     fn a_long_read_does_not_keep_newer_views() {
-        let (pins, place) = (Pins::default(), ArcSwap::new(view(0)));
-        publish(&pins, &place, 1);
-        let long = place.load_full();
+        let (pins, slot) = (Pins::default(), ArcSwap::new(view(0)));
+        publish(&pins, &slot, 1);
+        let long = slot.load_full();
         for revision in 2..10_000 {
-            publish(&pins, &place, revision);
+            publish(&pins, &slot, revision);
         }
-        assert!(pins.views.lock().queue.len() <= FEW);
+        assert!(pins.views.lock().queue.len() <= MIN_PRUNE_LEN);
         assert_eq!(pins.oldest(), long.revision);
     }
 }

@@ -1,4 +1,4 @@
-//! Range: which keys, at which revision, how many, in which order.
+//! Evaluation of range requests: key selection, revision, filters, sorting and limit.
 
 use std::cell::RefCell;
 use std::cmp::Ordering;
@@ -6,29 +6,29 @@ use std::cmp::Ordering;
 use holdfast_proto::etcd::etcdserverpb::RangeRequest;
 use holdfast_proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
 
-use super::by_value::First;
 use super::index::Index;
-use super::pace::Pace;
-use super::retained::Retained;
-use super::room::Room;
-use crate::engine::{Family, StateEngine, Step};
+use super::response_budget::ResponseBudget;
+use super::retained::RetainedViews;
+use super::sort_by_value::TopK;
+use super::work_budget::WorkBudget;
+use crate::engine::{StateEngine, Step};
 use crate::schema;
-use crate::schema::Op;
+use crate::schema::{Family, Op};
 use crate::types::error::StoreError;
-use crate::types::record::{Record, Tip};
-use crate::types::response::Refusal;
+use crate::types::record::{IndexEntry, Record};
+use crate::types::response::RequestError;
 
-/// Stripped values that one range, or one compare, reads key by key before it switches to a scan.
-pub(super) const POINT_READS: usize = 16;
-/// Bytes of values that a range at an older revision holds while it gathers; further values are read again.
-const KEPT_BYTES: usize = 32 << 20;
+/// The number of point reads of stripped values after which a range or compare switches to a scan.
+pub(super) const MAX_POINT_READS: usize = 16;
+/// Bytes of values that a range at an older revision buffers; further values are read again later.
+const MAX_BUFFERED_BYTES: usize = 32 << 20;
 /// Unneeded versions that a scan steps over before it seeks.
-const STEPS: usize = 4;
+const MAX_STEPS_BEFORE_SEEK: usize = 4;
 
-/// What a range found.
+/// The result of a range.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct RangeAnswer {
-    /// The records, in the order asked for.
+pub struct RangeResult {
+    /// The records, in the requested order.
     pub records: Vec<Record>,
     /// Live keys in the range, including those that limit and filters left out.
     pub count: i64,
@@ -36,7 +36,7 @@ pub struct RangeAnswer {
     pub more: bool,
 }
 
-/// What a range found beside its records.
+/// The result of a range, without its records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RangeTotals {
     /// Live keys in the range, including those that limit and filters left out.
@@ -45,25 +45,25 @@ pub struct RangeTotals {
     pub more: bool,
 }
 
-/// What a range found, or why it is refused. If it was given up for room or pace, the totals mean nothing.
-pub(crate) type Found = Result<Result<RangeTotals, Refusal>, StoreError>;
+/// The totals of a range, or the request error. The totals are meaningless if a budget was exceeded.
+pub(crate) type RangeOutcome = Result<Result<RangeTotals, RequestError>, StoreError>;
 
-/// The result of a range that was given up: room or pace, which the caller has limited, tell that it was.
-const GIVEN_UP: Found = Ok(Ok(RangeTotals {
+/// The result of an aborted range. The caller detects the abort from the budget that it passed.
+const ABORTED: RangeOutcome = Ok(Ok(RangeTotals {
     count: 0,
     more: false,
 }));
 
-/// Keys from `start` on, below `end` if there is one.
+/// A half-open key range, optionally unbounded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Interval<'a> {
     /// The first key.
     pub start: &'a [u8],
-    /// The first key behind the interval.
+    /// The exclusive end.
     pub end: Option<&'a [u8]>,
 }
 
-/// The keys that a request means.
+/// The keys that a request selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Selection<'a> {
     /// One key.
@@ -72,7 +72,7 @@ pub enum Selection<'a> {
     Interval(Interval<'a>),
 }
 
-/// Where a range reads.
+/// The data sources and limits of a read.
 #[derive(Clone, Copy)]
 pub(crate) struct Source<'a> {
     pub(crate) index: &'a Index,
@@ -84,14 +84,14 @@ pub(crate) struct Source<'a> {
     pub(crate) is_written: bool,
     /// Called with each record whose value was not in memory.
     pub(crate) missed: Option<&'a dyn Fn(&Record)>,
-    /// What the answer may weigh, if that is limited.
-    pub(crate) room: Option<&'a Room>,
-    /// What the read may cost, if that is limited.
-    pub(crate) pace: Option<&'a Pace<'a>>,
-    /// Takes the tips of the answer. If set, values that are not in memory are not read.
-    pub(crate) tips: Option<&'a RefCell<Vec<Tip>>>,
+    /// The limit on the response size, if any.
+    pub(crate) budget: Option<&'a ResponseBudget>,
+    /// The limit on the work done, if any.
+    pub(crate) work_budget: Option<&'a WorkBudget<'a>>,
+    /// If set, collects the index entries of the response, and stripped values are not read.
+    pub(crate) entries: Option<&'a RefCell<Vec<IndexEntry>>>,
     /// Views that show older revisions.
-    pub(crate) retained: Option<&'a Retained>,
+    pub(crate) retained: Option<&'a RetainedViews>,
 }
 
 impl<'a> Selection<'a> {
@@ -110,7 +110,7 @@ impl<'a> Selection<'a> {
         }
     }
 
-    /// Whether a key is selected.
+    /// Returns whether a key is selected.
     pub fn contains(&self, key: &[u8]) -> bool {
         match self {
             Self::Key(only) => key == *only,
@@ -120,7 +120,7 @@ impl<'a> Selection<'a> {
         }
     }
 
-    /// The bounds in family `kv`.
+    /// The bounds in column family `kv`.
     fn bounds(&self) -> (Vec<u8>, Option<Vec<u8>>) {
         let (mut from, mut to) = (Vec::new(), Vec::new());
         match *self {
@@ -142,24 +142,26 @@ impl<'a> Selection<'a> {
 }
 
 impl Source<'_> {
-    /// Counts items in memory as work; false if that is too much.
+    /// Charges for items in memory. Returns false if the work budget is exceeded.
     pub(super) fn spend(&self, items: usize) -> bool {
-        self.pace.is_none_or(|pace| pace.spend(items as u64))
+        self.work_budget
+            .is_none_or(|work_budget| work_budget.spend(items as u64))
     }
 
-    /// The same for one item read from the engine.
+    /// Like [`Source::spend`], for one item read from the engine.
     pub(super) fn reads(&self, len: u64) -> bool {
-        self.pace.is_none_or(|pace| pace.read(len))
+        self.work_budget
+            .is_none_or(|work_budget| work_budget.read(len))
     }
 
-    /// Whether only one page is read, which may end anywhere and does not count the keys of the range.
+    /// Returns whether only one page is read, which may end anywhere and does not count the keys of the range.
     fn is_page(&self) -> bool {
-        self.room.is_some_and(|room| room.is_page)
+        self.budget.is_some_and(|budget| budget.is_page)
     }
 }
 
-/// The options of a request, in the terms of the evaluation.
-pub(super) struct Wish<'a> {
+/// The normalized options of a range request.
+pub(super) struct RangeOptions<'a> {
     selection: Selection<'a>,
     limit: usize,
     order: SortOrder,
@@ -168,7 +170,7 @@ pub(super) struct Wish<'a> {
     request: &'a RangeRequest,
 }
 
-impl<'a> Wish<'a> {
+impl<'a> RangeOptions<'a> {
     pub(super) fn new(request: &'a RangeRequest) -> Self {
         let limit = usize::try_from(request.limit).unwrap_or(0);
         Self {
@@ -189,7 +191,7 @@ impl<'a> Wish<'a> {
             || request.max_create_revision != 0
     }
 
-    /// Whether the answer is the first keys in key order: nothing has to be gathered first.
+    /// Returns whether the response is the first keys in key order, so that nothing has to be buffered.
     fn is_plain(&self) -> bool {
         self.is_in_key_order() && !self.has_filters()
     }
@@ -198,10 +200,10 @@ impl<'a> Wish<'a> {
         self.target == SortTarget::Key && self.order != SortOrder::Descend
     }
 
-    /// How many keys, in key order, are gathered before sorting.
+    /// How many keys, in key order, are collected before sorting.
     ///
     /// Without an order but with a target other than the key, etcd sorts only the first `limit + 1`.
-    fn gathered(&self) -> usize {
+    fn collected(&self) -> usize {
         if self.order == SortOrder::None && !self.has_filters() {
             self.limit.saturating_add(1)
         } else {
@@ -209,100 +211,107 @@ impl<'a> Wish<'a> {
         }
     }
 
-    /// How many of the `keys` keys in the range are looked at, at the newest revision.
-    pub(super) fn looks_at(&self, keys: u64) -> u64 {
-        let most = if self.is_plain() {
+    /// Returns how many of the `keys` keys in the range are examined at the latest revision.
+    pub(super) fn keys_examined(&self, keys: u64) -> u64 {
+        let max = if self.is_plain() {
             self.limit
         } else {
-            self.gathered()
+            self.collected()
         };
-        keys.min(most as u64)
+        keys.min(max as u64)
     }
 
-    fn passes_filters(&self, tip: &Tip) -> bool {
-        let tags = tip.tags();
+    fn passes_filters(&self, entry: &IndexEntry) -> bool {
+        let meta = entry.meta();
         let within =
             |revision, min, max| (min == 0 || revision >= min) && (max == 0 || revision <= max);
         let request = self.request;
         within(
-            tags.mod_revision,
+            meta.mod_revision,
             request.min_mod_revision,
             request.max_mod_revision,
         ) && within(
-            tags.create_revision,
+            meta.create_revision,
             request.min_create_revision,
             request.max_create_revision,
         )
     }
 }
 
-/// Evaluates a range; the records go to `visit` in the order asked for.
+/// Evaluates a range; the records go to `visit` in the requested order.
 pub(crate) fn range(
     source: &Source<'_>,
     request: &RangeRequest,
     visit: &mut dyn FnMut(&Record),
-) -> Found {
-    let asked = request.revision;
-    if asked > source.revision {
-        return Ok(Err(Refusal::FutureRevision {
-            requested: asked,
+) -> RangeOutcome {
+    let requested = request.revision;
+    if requested > source.revision {
+        return Ok(Err(RequestError::FutureRevision {
+            requested,
             current: source.revision,
         }));
     }
-    if asked > 0 && asked < source.compact_revision {
+    if requested > 0 && requested < source.compact_revision {
         let compacted = source.compact_revision;
-        return Ok(Err(Refusal::Compacted {
-            requested: asked,
+        return Ok(Err(RequestError::Compacted {
+            requested,
             compacted,
         }));
     }
-    let wish = Wish::new(request);
-    if asked <= 0 || asked == source.revision {
-        newest(source, &wish, visit)
-    } else if let Some(held) = source.retained.and_then(|retained| retained.find(asked)) {
-        let held = Source {
-            index: &held.index,
-            revision: asked,
+    let options = RangeOptions::new(request);
+    if requested <= 0 || requested == source.revision {
+        range_in_index(source, &options, visit)
+    } else if let Some(retained_view) = source
+        .retained
+        .and_then(|retained| retained.find(requested))
+    {
+        let retained_view = Source {
+            index: &retained_view.index,
+            revision: requested,
             missed: None,
             ..*source
         };
-        newest(&held, &wish, visit)
+        range_in_index(&retained_view, &options, visit)
     } else {
-        past(source, &wish, asked, visit)
+        range_in_engine(source, &options, requested, visit)
     }
 }
 
-/// Evaluates a range over tips gathered by the caller: all of the selection, in key order.
-pub(crate) fn range_of(
+/// Evaluates a range over index entries from the caller, which must be the whole selection in key order.
+pub(crate) fn range_over(
     source: &Source<'_>,
     request: &RangeRequest,
-    tips: Vec<Tip>,
+    entries: Vec<IndexEntry>,
     visit: &mut dyn FnMut(&Record),
-) -> Found {
-    let wish = Wish::new(request);
-    let count = tips.len();
+) -> RangeOutcome {
+    let options = RangeOptions::new(request);
+    let count = entries.len();
     if request.count_only {
         return totals(count, false);
     }
-    arrange(
+    sort_and_emit(
         source,
-        &wish,
-        tips.into_iter().take(wish.gathered()).collect(),
+        &options,
+        entries.into_iter().take(options.collected()).collect(),
         count,
         visit,
     )
 }
 
 /// Evaluates a range at the revision of the index.
-fn newest(source: &Source<'_>, wish: &Wish<'_>, visit: &mut dyn FnMut(&Record)) -> Found {
-    let interval = match wish.selection {
+fn range_in_index(
+    source: &Source<'_>,
+    options: &RangeOptions<'_>,
+    visit: &mut dyn FnMut(&Record),
+) -> RangeOutcome {
+    let interval = match options.selection {
         Selection::Key(key) => {
-            let tip = source.index.get(key);
-            let count = usize::from(tip.is_some());
-            return match tip {
-                Some(tip) if !wish.request.count_only => {
-                    if wish.passes_filters(tip) {
-                        Emitter::new(source, wish).emit(tip, visit)?;
+            let entry = source.index.get(key);
+            let count = usize::from(entry.is_some());
+            return match entry {
+                Some(entry) if !options.request.count_only => {
+                    if options.passes_filters(entry) {
+                        Emitter::new(source, options).emit(entry, visit)?;
                     }
                     totals(count, false)
                 }
@@ -311,270 +320,306 @@ fn newest(source: &Source<'_>, wish: &Wish<'_>, visit: &mut dyn FnMut(&Record)) 
         }
         Selection::Interval(interval) => interval,
     };
-    if wish.request.count_only {
+    if options.request.count_only {
         return totals(source.index.count(&interval), false);
     }
-    let tips = source.index.range(&interval);
-    let count = tips.len();
-    if !wish.is_plain() {
-        // Gathering and sorting cost more than handing out.
-        if !source.spend(4 * count.min(wish.gathered())) {
-            return GIVEN_UP;
+    let entries = source.index.range(&interval);
+    let count = entries.len();
+    if !options.is_plain() {
+        // Collecting and sorting cost more than streaming.
+        if !source.spend(4 * count.min(options.collected())) {
+            return ABORTED;
         }
-        let gathered = tips.take(wish.gathered());
-        return arrange(source, wish, candidates(wish, gathered), count, visit);
+        let collected = entries.take(options.collected());
+        return sort_and_emit(
+            source,
+            options,
+            candidates(options, collected),
+            count,
+            visit,
+        );
     }
-    if !source.is_page() && !source.spend(count.min(wish.limit)) {
-        return GIVEN_UP;
+    if !source.is_page() && !source.spend(count.min(options.limit)) {
+        return ABORTED;
     }
-    let mut emitter = Emitter::new(source, wish);
-    for (place, tip) in tips.take(wish.limit).enumerate() {
+    let mut emitter = Emitter::new(source, options);
+    for (pos, entry) in entries.take(options.limit).enumerate() {
         if source.is_page() && !source.spend(1) {
-            return GIVEN_UP;
+            return ABORTED;
         }
-        if emitter.point_reads == POINT_READS && source.is_written && !wish.keys_only {
+        if emitter.point_reads == MAX_POINT_READS && source.is_written && !options.keys_only {
             let rest = Selection::Interval(Interval {
-                start: tip.key(),
+                start: entry.key(),
                 ..interval
             });
-            let mut left = count.min(wish.limit) - place;
-            let pace = source.pace;
-            paced_versions(source.engine, &rest, source.revision, pace, &mut |stored| {
-                emitter.emit_stored(stored, visit)?;
-                left -= 1;
-                let is_done = left == 0 || emitter.is_full();
-                Ok(if is_done { Step::Stop } else { Step::Next })
-            })?;
+            let mut remaining = count.min(options.limit) - pos;
+            let work_budget = source.work_budget;
+            versions_within(
+                source.engine,
+                &rest,
+                source.revision,
+                work_budget,
+                &mut |stored| {
+                    emitter.emit_stored(stored, visit)?;
+                    remaining -= 1;
+                    let is_done = remaining == 0 || emitter.is_full();
+                    Ok(if is_done { Step::Stop } else { Step::Next })
+                },
+            )?;
             break;
         }
-        emitter.emit(tip, visit)?;
+        emitter.emit(entry, visit)?;
         if emitter.is_full() {
             break;
         }
     }
-    totals(count, count > wish.limit)
+    totals(count, count > options.limit)
 }
 
 /// Evaluates a range at a revision that only the engine shows.
-fn past(
+fn range_in_engine(
     source: &Source<'_>,
-    wish: &Wish<'_>,
+    options: &RangeOptions<'_>,
     revision: i64,
     visit: &mut dyn FnMut(&Record),
-) -> Found {
-    let is_counting = wish.request.count_only;
-    if wish.is_plain() && !is_counting {
-        return past_in_order(source, wish, revision, visit);
+) -> RangeOutcome {
+    let is_counting = options.request.count_only;
+    if options.is_plain() && !is_counting {
+        return range_in_engine_by_key(source, options, revision, visit);
     }
-    let mut tips = Vec::new();
+    let mut entries = Vec::new();
     let mut count = 0;
-    let wanted = if is_counting { 0 } else { wish.gathered() };
-    // In a transaction only emitted records take room, as in `newest`: which of the two evaluates a range depends on
-    // where a batch ends, and must not change the answer. So memory is bounded by leaving values out.
-    let is_bare = source.tips.is_some() || (wish.keys_only && wish.target != SortTarget::Value);
+    let wanted = if is_counting { 0 } else { options.collected() };
+    // In a transaction only emitted records count against the response budget, as in `range_in_index`: which of the two
+    // evaluates a range depends on batch boundaries, and must not change the response. So memory is bounded by
+    // stripping values.
+    let strips_values =
+        source.entries.is_some() || (options.keys_only && options.target != SortTarget::Value);
     let mut kept = 0;
-    let (selection, pace) = (&wish.selection, source.pace);
+    let (selection, work_budget) = (&options.selection, source.work_budget);
     let mut scratch = Vec::new();
-    paced_versions(source.engine, selection, revision, pace, &mut |stored| {
-        count += 1;
-        if tips.len() < wanted {
-            let record = schema::kv_value(stored)?.2;
-            kept += record.encoded().len();
-            let tip = Tip::from(record);
-            tips.push(if is_bare || kept > KEPT_BYTES {
-                tip.strip(&mut scratch)
-            } else {
-                tip
-            });
-        }
-        Ok(Step::Next)
-    })?;
+    versions_within(
+        source.engine,
+        selection,
+        revision,
+        work_budget,
+        &mut |stored| {
+            count += 1;
+            if entries.len() < wanted {
+                let record = schema::kv_value(stored)?.2;
+                kept += record.encoded().len();
+                let entry = IndexEntry::from(record);
+                entries.push(if strips_values || kept > MAX_BUFFERED_BYTES {
+                    entry.strip(&mut scratch)
+                } else {
+                    entry
+                });
+            }
+            Ok(Step::Next)
+        },
+    )?;
     if is_counting {
         return totals(count, false);
     }
-    arrange(source, wish, tips, count, visit)
+    sort_and_emit(source, options, entries, count, visit)
 }
 
-/// The same for a plain range, whose answer is in the order in which the engine is read.
-fn past_in_order(
+/// Like [`range_in_engine`], for a plain range, whose response is in scan order.
+fn range_in_engine_by_key(
     source: &Source<'_>,
-    wish: &Wish<'_>,
+    options: &RangeOptions<'_>,
     revision: i64,
     visit: &mut dyn FnMut(&Record),
-) -> Found {
-    let mut emitter = Emitter::new(source, wish);
+) -> RangeOutcome {
+    let mut emitter = Emitter::new(source, options);
     let mut count = 0;
-    let (selection, pace) = (&wish.selection, source.pace);
-    paced_versions(source.engine, selection, revision, pace, &mut |stored| {
-        count += 1;
-        if count <= wish.limit {
-            emitter.emit_stored(stored, visit)?;
-        }
-        // Otherwise the rest is read for the count.
-        let is_done = emitter.is_full() || (source.is_page() && count >= wish.limit);
-        Ok(if is_done { Step::Stop } else { Step::Next })
-    })?;
-    totals(count, count > wish.limit)
+    let (selection, work_budget) = (&options.selection, source.work_budget);
+    versions_within(
+        source.engine,
+        selection,
+        revision,
+        work_budget,
+        &mut |stored| {
+            count += 1;
+            if count <= options.limit {
+                emitter.emit_stored(stored, visit)?;
+            }
+            // Otherwise the rest is read for the count.
+            let is_done = emitter.is_full() || (source.is_page() && count >= options.limit);
+            Ok(if is_done { Step::Stop } else { Step::Next })
+        },
+    )?;
+    totals(count, count > options.limit)
 }
 
-/// The tips that can be in the response, in key order, and one more if there is one. A lock asks for the first of thousands
-/// of waiters, which needs neither a copy nor a sort of them all.
-fn candidates<'a>(wish: &Wish<'_>, tips: impl Iterator<Item = &'a Tip>) -> Vec<Tip> {
-    let mut tips: Vec<&Tip> = tips.filter(|tip| wish.passes_filters(tip)).collect();
-    let kept = wish.limit.saturating_add(1);
-    if wish.target != SortTarget::Value && kept < tips.len() {
-        tips.select_nth_unstable_by(kept, |left, right| {
-            let order = match wish.order {
-                SortOrder::Descend => compare(wish.target, right, left),
-                SortOrder::None | SortOrder::Ascend => compare(wish.target, left, right),
+/// Returns the index entries that can be in the response, in key order, plus one more if there is one. A lock requests
+/// the first of thousands of waiters, which needs neither a copy nor a sort of them all.
+fn candidates<'a>(
+    options: &RangeOptions<'_>,
+    entries: impl Iterator<Item = &'a IndexEntry>,
+) -> Vec<IndexEntry> {
+    let mut entries: Vec<&IndexEntry> = entries
+        .filter(|entry| options.passes_filters(entry))
+        .collect();
+    let kept = options.limit.saturating_add(1);
+    if options.target != SortTarget::Value && kept < entries.len() {
+        entries.select_nth_unstable_by(kept, |left, right| {
+            let order = match options.order {
+                SortOrder::Descend => compare(options.target, right, left),
+                SortOrder::None | SortOrder::Ascend => compare(options.target, left, right),
             };
             order.then_with(|| left.key().cmp(right.key()))
         });
-        tips.truncate(kept);
-        tips.sort_unstable_by_key(|tip| tip.key());
+        entries.truncate(kept);
+        entries.sort_unstable_by_key(|entry| entry.key());
     }
-    tips.into_iter().cloned().collect()
+    entries.into_iter().cloned().collect()
 }
 
-/// Filters, sorts, cuts and emits what was gathered.
-fn arrange(
+/// Filters, sorts, limits and emits the collected entries.
+fn sort_and_emit(
     source: &Source<'_>,
-    wish: &Wish<'_>,
-    mut tips: Vec<Tip>,
+    options: &RangeOptions<'_>,
+    mut entries: Vec<IndexEntry>,
     count: usize,
     visit: &mut dyn FnMut(&Record),
-) -> Found {
-    if wish.has_filters() {
-        tips.retain(|tip| wish.passes_filters(tip));
+) -> RangeOutcome {
+    if options.has_filters() {
+        entries.retain(|entry| options.passes_filters(entry));
     }
-    if wish.target == SortTarget::Value {
-        return arrange_by_value(source, wish, tips, count, visit);
+    if options.target == SortTarget::Value {
+        return sort_by_value_and_emit(source, options, entries, count, visit);
     }
-    if wish.target != SortTarget::Key || wish.order == SortOrder::Descend {
-        let compare = |left: &Tip, right: &Tip| compare(wish.target, left, right);
-        match wish.order {
-            SortOrder::Descend => tips.sort_by(|left, right| compare(right, left)),
-            SortOrder::None | SortOrder::Ascend => tips.sort_by(compare),
+    if options.target != SortTarget::Key || options.order == SortOrder::Descend {
+        let compare = |left: &IndexEntry, right: &IndexEntry| compare(options.target, left, right);
+        match options.order {
+            SortOrder::Descend => entries.sort_by(|left, right| compare(right, left)),
+            SortOrder::None | SortOrder::Ascend => entries.sort_by(compare),
         }
     }
-    let mut emitter = Emitter::new(source, wish);
-    for tip in tips.iter().take(wish.limit) {
-        emitter.emit(tip, visit)?;
+    let mut emitter = Emitter::new(source, options);
+    for entry in entries.iter().take(options.limit) {
+        emitter.emit(entry, visit)?;
         if emitter.is_full() {
             break;
         }
     }
-    totals(count, tips.len() > wish.limit)
+    totals(count, entries.len() > options.limit)
 }
 
-/// Reads the values of what was gathered, sorts by them, cuts and emits.
-fn arrange_by_value(
+/// Reads the values of the collected entries, sorts by them, limits and emits.
+fn sort_by_value_and_emit(
     source: &Source<'_>,
-    wish: &Wish<'_>,
-    tips: Vec<Tip>,
+    options: &RangeOptions<'_>,
+    entries: Vec<IndexEntry>,
     count: usize,
     visit: &mut dyn FnMut(&Record),
-) -> Found {
-    let found = tips.len();
+) -> RangeOutcome {
+    let found = entries.len();
     // In a transaction all values count, even those that the limit leaves out: a replay must decide the same.
-    let lens = tips.iter().map(Tip::encoded_len);
-    if source.room.is_some_and(|room| !room.fits(lens)) {
-        return GIVEN_UP;
+    let lens = entries.iter().map(IndexEntry::encoded_len);
+    if source.budget.is_some_and(|budget| !budget.fits(lens)) {
+        return ABORTED;
     }
-    let mut first = First::new(wish.limit, wish.order == SortOrder::Descend);
-    for tip in tips {
-        if tip.record().is_none() && !source.reads(tip.encoded_len()) {
-            return GIVEN_UP;
+    let mut top = TopK::new(options.limit, options.order == SortOrder::Descend);
+    for entry in entries {
+        if entry.record().is_none() && !source.reads(entry.encoded_len()) {
+            return ABORTED;
         }
-        let record = full(source.engine, &tip)?;
-        if !first.add(tip, record) {
-            return Ok(Err(Refusal::AnswerTooLong));
+        let record = load_record(source.engine, &entry)?;
+        if !top.add(entry, record) {
+            return Ok(Err(RequestError::ResponseTooLarge));
         }
     }
-    let mut emitter = Emitter::new(source, wish);
-    for (tip, record) in first.into_sorted() {
-        // A caller that takes tips reads the values once more, page by page.
-        let tip = if source.tips.is_some() {
-            tip
+    let mut emitter = Emitter::new(source, options);
+    for (entry, record) in top.into_sorted() {
+        // A caller that collects index entries reads the values again, page by page.
+        let entry = if source.entries.is_some() {
+            entry
         } else {
-            Tip::from(record)
+            IndexEntry::from(record)
         };
-        emitter.emit(&tip, visit)?;
+        emitter.emit(&entry, visit)?;
         if emitter.is_full() {
             break;
         }
     }
-    totals(count, found > wish.limit)
+    totals(count, found > options.limit)
 }
 
-fn compare(target: SortTarget, left: &Tip, right: &Tip) -> Ordering {
+fn compare(target: SortTarget, left: &IndexEntry, right: &IndexEntry) -> Ordering {
     match target {
         SortTarget::Key => left.key().cmp(right.key()),
-        SortTarget::Version => left.tags().version.cmp(&right.tags().version),
+        SortTarget::Version => left.meta().version.cmp(&right.meta().version),
         SortTarget::Create => left
-            .tags()
+            .meta()
             .create_revision
-            .cmp(&right.tags().create_revision),
-        SortTarget::Mod => left.tags().mod_revision.cmp(&right.tags().mod_revision),
-        // Sorted by `arrange_by_value`, which has the values.
+            .cmp(&right.meta().create_revision),
+        SortTarget::Mod => left.meta().mod_revision.cmp(&right.meta().mod_revision),
+        // Sorted by `sort_by_value_and_emit`, which has the values.
         SortTarget::Value => Ordering::Equal,
     }
 }
 
-/// Turns tips into the records of an answer.
+/// Turns index entries into the records of a response.
 struct Emitter<'a> {
     source: Source<'a>,
     keys_only: bool,
     keep_lease: bool,
     scratch: Vec<u8>,
-    /// How many values were not in memory.
+    /// The number of values read from the engine.
     point_reads: usize,
 }
 
 impl<'a> Emitter<'a> {
-    fn new(source: &Source<'a>, wish: &Wish<'_>) -> Self {
+    fn new(source: &Source<'a>, options: &RangeOptions<'_>) -> Self {
         Self {
             source: *source,
-            keys_only: wish.keys_only,
+            keys_only: options.keys_only,
             // Sorting by value reads whole versions, of which etcd then strips only the value.
-            keep_lease: wish.target == SortTarget::Value,
+            keep_lease: options.target == SortTarget::Value,
             scratch: Vec::new(),
             point_reads: 0,
         }
     }
 
-    /// Whether a record of this length goes into the answer.
+    /// Returns whether a record of this length goes into the response.
     fn admits(&self, encoded_len: u64) -> bool {
-        let room = self.source.room;
-        room.is_none_or(|room| room.take(encoded_len) && room.is_wanted)
+        let budget = self.source.budget;
+        budget.is_none_or(|budget| budget.take(encoded_len) && budget.is_needed)
     }
 
-    /// Whether nothing more goes into the answer.
+    /// Returns whether a budget is exhausted.
     fn is_full(&self) -> bool {
         let source = &self.source;
-        source.room.is_some_and(Room::is_over) || source.pace.is_some_and(Pace::is_over)
+        source.budget.is_some_and(ResponseBudget::is_exceeded)
+            || source.work_budget.is_some_and(WorkBudget::is_exceeded)
     }
 
-    fn emit(&mut self, tip: &Tip, visit: &mut dyn FnMut(&Record)) -> Result<(), StoreError> {
-        if let Some(tips) = self.source.tips {
-            tips.borrow_mut().push(tip.clone());
+    fn emit(
+        &mut self,
+        entry: &IndexEntry,
+        visit: &mut dyn FnMut(&Record),
+    ) -> Result<(), StoreError> {
+        if let Some(entries) = self.source.entries {
+            entries.borrow_mut().push(entry.clone());
             return Ok(());
         }
         if self.keys_only {
-            let record = tip.without_value(&mut self.scratch, self.keep_lease);
+            let record = entry.without_value(&mut self.scratch, self.keep_lease);
             if self.admits(record.encoded().len() as u64) {
                 visit(&record);
             }
-        } else if !self.admits(tip.encoded_len()) {
-            // Too much, or nobody reads it.
-        } else if let Some(record) = tip.record() {
+        } else if !self.admits(entry.encoded_len()) {
+            // Over budget, or the response is not needed.
+        } else if let Some(record) = entry.record() {
             visit(record);
         } else {
             self.point_reads += 1;
-            if !self.source.reads(tip.encoded_len()) {
+            if !self.source.reads(entry.encoded_len()) {
                 return Ok(());
             }
-            let record = full(self.source.engine, tip)?;
+            let record = load_record(self.source.engine, entry)?;
             if let Some(missed) = self.source.missed {
                 missed(&record);
             }
@@ -583,17 +628,17 @@ impl<'a> Emitter<'a> {
         Ok(())
     }
 
-    /// The same for a stored version that a scan has found.
+    /// Like [`Emitter::emit`], for a stored version from a scan.
     fn emit_stored(
         &mut self,
         stored: &[u8],
         visit: &mut dyn FnMut(&Record),
     ) -> Result<(), StoreError> {
         let (_, _, encoded) = schema::kv_parts(stored)?;
-        if self.source.tips.is_some() || self.keys_only {
-            let tip = Tip::from(Record::from_encoded(encoded)?);
-            let bare = tip.strip(&mut self.scratch);
-            return self.emit(&bare, visit);
+        if self.source.entries.is_some() || self.keys_only {
+            let entry = IndexEntry::from(Record::from_encoded(encoded)?);
+            let stripped = entry.strip(&mut self.scratch);
+            return self.emit(&stripped, visit);
         }
         if self.admits(encoded.len() as u64) {
             visit(&Record::from_encoded(encoded)?);
@@ -602,54 +647,57 @@ impl<'a> Emitter<'a> {
     }
 }
 
-/// The whole record of a tip, read from the engine if its value is not in memory.
-pub(crate) fn full(engine: &dyn StateEngine, tip: &Tip) -> Result<Record, StoreError> {
-    if let Some(record) = tip.record() {
+/// Returns the full record of an index entry, reading it from the engine if it is stripped.
+pub(crate) fn load_record(
+    engine: &dyn StateEngine,
+    entry: &IndexEntry,
+) -> Result<Record, StoreError> {
+    if let Some(record) = entry.record() {
         return Ok(record.clone());
     }
-    let mut stored_key = Vec::with_capacity(tip.key().len() + 16);
-    schema::put_kv_key(&mut stored_key, tip.key(), tip.mod_revision());
+    let mut stored_key = Vec::with_capacity(entry.key().len() + 16);
+    schema::put_kv_key(&mut stored_key, entry.key(), entry.mod_revision());
     let mut found = None;
     engine.get(Family::Kv, &stored_key, &mut |stored| {
         found = Some(schema::kv_value(stored))
     })?;
     match found.transpose()? {
         Some((Op::Put, _, record)) => Ok(record),
-        _ => Err(StoreError::damaged(
-            "a key of family tip has no version in family kv",
+        _ => Err(StoreError::corrupt(
+            "a key of column family tip has no version in family kv",
         )),
     }
 }
 
-/// Visits the stored version, in force at `revision`, of each live key of a selection, in key order.
+/// Visits the stored version, in effect at `revision`, of each live key of a selection, in key order.
 pub(crate) fn versions(
     engine: &dyn StateEngine,
     selection: &Selection<'_>,
     revision: i64,
     visit: &mut dyn FnMut(&[u8]) -> Result<Step, StoreError>,
 ) -> Result<(), StoreError> {
-    paced_versions(engine, selection, revision, None, visit)
+    versions_within(engine, selection, revision, None, visit)
 }
 
-/// The same, as long as the pace allows: if the pace is over, there may be more versions.
-pub(super) fn paced_versions(
+/// Like [`versions`], but stops early if the work budget is exceeded.
+pub(super) fn versions_within(
     engine: &dyn StateEngine,
     selection: &Selection<'_>,
     revision: i64,
-    pace: Option<&Pace<'_>>,
+    work_budget: Option<&WorkBudget<'_>>,
     visit: &mut dyn FnMut(&[u8]) -> Result<Step, StoreError>,
 ) -> Result<(), StoreError> {
     let (from, to) = selection.bounds();
-    // The escaped key whose version in force has been seen.
+    // The escaped key whose version in effect has been seen.
     let mut done = Vec::new();
     let mut steps = 0;
-    let mut fault = None;
+    let mut failure = None;
     engine.scan(
         Family::Kv,
         &from,
         to.as_deref(),
         &mut |stored_key, stored, target| {
-            if pace.is_some_and(|pace| !pace.read(stored.len() as u64)) {
+            if work_budget.is_some_and(|work_budget| !work_budget.read(stored.len() as u64)) {
                 return Step::Stop;
             }
             let step = (|| {
@@ -657,17 +705,17 @@ pub(super) fn paced_versions(
                 let key = found.escaped;
                 if key == done {
                     steps += 1;
-                    if steps <= STEPS {
+                    if steps <= MAX_STEPS_BEFORE_SEEK {
                         return Ok(Step::Next);
                     }
                     target.extend_from_slice(key);
-                    // Go behind all versions of this key: its end mark, raised by one.
-                    *target.last_mut().expect("an end mark has two bytes") = 1;
+                    // Seek past all versions of this key by incrementing its terminator.
+                    *target.last_mut().expect("a terminator has two bytes") = 1;
                     return Ok(Step::Seek);
                 }
                 if found.mod_revision > revision {
                     steps += 1;
-                    if steps <= STEPS {
+                    if steps <= MAX_STEPS_BEFORE_SEEK {
                         return Ok(Step::Next);
                     }
                     steps = 0;
@@ -687,15 +735,15 @@ pub(super) fn paced_versions(
                 }
             })();
             step.unwrap_or_else(|error| {
-                fault = Some(error);
+                failure = Some(error);
                 Step::Stop
             })
         },
     )?;
-    fault.map_or(Ok(()), Err)
+    failure.map_or(Ok(()), Err)
 }
 
-fn totals(count: usize, more: bool) -> Found {
+fn totals(count: usize, more: bool) -> RangeOutcome {
     Ok(Ok(RangeTotals {
         count: i64::try_from(count).unwrap_or(i64::MAX),
         more,

@@ -1,4 +1,4 @@
-//! Transactions that only read: evaluated on one view, by the rules of those that write.
+//! Read-only transactions: evaluated on one view, by the same rules as write transactions.
 
 use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_proto::etcd::etcdserverpb::response_op::Response;
@@ -11,9 +11,9 @@ use super::txn::{self, Path, PathStep};
 use super::writer::header;
 use crate::types::error::StoreError;
 use crate::types::record::Record;
-use crate::types::response::Refusal;
+use crate::types::response::RequestError;
 
-/// The lowest past revision that a range of a transaction names, on whatever branch.
+/// Returns the lowest explicit revision of any range in a transaction, on any branch.
 pub(crate) fn lowest_revision(request: &TxnRequest) -> Option<i64> {
     let ops = request.success.iter().chain(&request.failure);
     let named = ops.filter_map(|op| match op.request.as_ref()? {
@@ -24,22 +24,22 @@ pub(crate) fn lowest_revision(request: &TxnRequest) -> Option<i64> {
     named.min()
 }
 
-/// Evaluates a transaction. Operations that would write are left unanswered: the caller has ruled them out.
+/// Evaluates a transaction. Write operations get empty responses: the caller has ruled them out.
 pub(crate) fn read_txn(
     source: &Source<'_>,
     request: &TxnRequest,
-) -> Result<Result<TxnResponse, Refusal>, StoreError> {
-    let path = txn::choose(source, request)?;
-    // All or nothing: the whole path is checked before anything of it is read.
-    if let Err(refusal) = check(source, &path) {
-        return Ok(Err(refusal));
+) -> Result<Result<TxnResponse, RequestError>, StoreError> {
+    let path = txn::compare_to_path(source, request)?;
+    // The whole path is validated before any of it is read.
+    if let Err(error) = check(source, &path) {
+        return Ok(Err(error));
     }
     let mut response = run(source, &path)?;
     response.header = header(source.revision);
     Ok(Ok(response))
 }
 
-fn check(source: &Source<'_>, path: &Path<'_>) -> Result<(), Refusal> {
+fn check(source: &Source<'_>, path: &Path<'_>) -> Result<(), RequestError> {
     path.steps.iter().try_for_each(|step| match step {
         PathStep::Range(request) => txn::check_range(source, request),
         PathStep::Txn(path) => check(source, path),

@@ -1,4 +1,4 @@
-//! Reading without locks: a view is one revision, whatever is applied meanwhile.
+//! Lock-free reads. A view shows one revision, regardless of concurrent writes.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -10,88 +10,88 @@ use arc_swap::ArcSwap;
 use holdfast_proto::etcd::etcdserverpb::{RangeRequest, TxnRequest, TxnResponse};
 use parking_lot::Mutex;
 
-use super::chosen::Chosen;
 use super::hash::KvHash;
 use super::history::{History, Version};
 use super::index::Index;
-use super::pace::Pace;
 use super::pins::{Pin, Pins};
-use super::range::{RangeAnswer, RangeTotals, Source};
+use super::range::{RangeResult, RangeTotals, Source};
 use super::read_txn::read_txn;
-use super::retained::{Edits, Holding, Retained};
-use super::room::Room;
-use super::{hash, history, range, reach, read_txn};
+use super::response_budget::ResponseBudget;
+use super::retained::{EditCounts, RetainedStats, RetainedViews};
+use super::selected_keys::SelectedKeys;
+use super::swap_engine::SwapEngine;
+use super::work_budget::WorkBudget;
+use super::{hash, history, range, read_txn, scan_estimate};
 use crate::auth::Auth;
 use crate::cluster::alarms::Alarms;
 use crate::cluster::members::Members;
-use crate::cluster::term_history::Terms;
+use crate::cluster::term_history::TermHistory;
 use crate::engine::StateEngine;
-use crate::engine::swap::SwapEngine;
 use crate::lease::Leases;
 use crate::types::entry::LogId;
 use crate::types::error::StoreError;
 use crate::types::record::Record;
-use crate::types::response::{Operations, Refusal};
+use crate::types::response::{OperationCounts, RequestError};
 
 /// The state after one batch.
 #[derive(Debug)]
 pub struct View {
-    /// The newest revision.
+    /// The latest revision.
     pub revision: i64,
     /// The oldest revision that can be read; -1 when nothing was compacted yet.
     pub compact_revision: i64,
     /// The last entry applied.
     pub applied: Option<LogId>,
-    /// The cluster's level as of that entry; see [`crate::types::feature_level`].
-    pub level: u32,
-    /// The alarms that are on.
+    /// The cluster's feature level as of that entry; see [`crate::types::feature_level`].
+    pub feature_level: u32,
+    /// The alarms that are active.
     pub alarms: Arc<Alarms>,
-    /// The members that the cluster should have.
+    /// The desired members.
     pub members: Arc<Members>,
-    /// Users, roles and what they may do.
+    /// Users, roles and permissions.
     pub auth: Arc<Auth>,
-    /// Where each raft term began.
-    pub terms: Arc<Terms>,
+    /// The first entry of each Raft term.
+    pub terms: Arc<TermHistory>,
     /// The live keys.
     pub index: Index,
-    /// The engine of the same database as the index, even if the machine has switched to another one since. Holding the
-    /// view keeps its database open.
+    /// The engine of the same database as the index, even if the state machine has switched to another one since.
+    /// Holding the view keeps its database open.
     pub engine: Arc<dyn StateEngine>,
     /// Bytes of values held in memory.
     pub cached_bytes: usize,
-    /// About how many bytes the index takes in addition.
+    /// The approximate size of the index, excluding those values.
     pub index_bytes: usize,
-    /// What was done to the index since the machine was opened.
-    pub edits: Edits,
-    /// What was carried out since the machine was opened.
-    pub operations: Operations,
+    /// Index edits since the state machine was opened.
+    pub edits: EditCounts,
+    /// Operations executed since the state machine was opened.
+    pub operations: OperationCounts,
 }
 
 impl View {
-    /// The term of the entry that was applied at an index; none if nothing is applied there yet, or it was too long ago.
+    /// Returns the term of the applied entry at an index; `None` if it is not applied yet or predates the history.
     pub fn term_at(&self, index: u64) -> Option<u64> {
         let is_applied = self.applied.is_some_and(|applied| index <= applied.index);
         is_applied.then(|| self.terms.at(index)).flatten()
     }
 }
 
-/// Reads the newest and older states. Cheap to clone; any thread may use it.
+/// Reads the latest and older states. Cheap to clone; any thread may use it.
 #[derive(Clone)]
 pub struct Reader {
     pub(crate) view: Arc<ArcSwap<View>>,
-    /// Records that had to be fetched from the engine, for the writer to take back into memory.
+    /// Records that readers fetched from the engine, for the writer to cache.
     pub(crate) missed: Arc<Mutex<VecDeque<Record>>>,
     /// Older views, for the next pages of lists.
-    pub(crate) retained: Arc<Retained>,
+    pub(crate) retained: Arc<RetainedViews>,
     pub(crate) pins: Arc<Pins>,
     pub(crate) leases: Leases,
 }
 
-/// Fetched records that may wait for the writer; more are dropped, which only costs later reads.
-const MISSED: usize = 256;
+/// The maximum number of queued cache misses; dropping further ones only slows later reads.
+const MAX_MISSED: usize = 256;
 
 impl Reader {
-    /// The newest state. It stays readable at its own revision for as long as it is held.
+    /// The latest state. It stays readable at its own revision for as long as it is held.
     pub fn view(&self) -> Arc<View> {
         self.view.load_full()
     }
@@ -107,19 +107,19 @@ impl Reader {
         self.view.store(view);
     }
 
-    /// Keeps an older revision readable for [`Reader::page`], unless it is compacted already.
+    /// Keeps an older revision readable for [`Reader::page`], unless it is already compacted.
     ///
-    /// Everything that compaction gives up meanwhile stays on disk, so hold a pin only as long as a read takes.
-    pub fn pin(&self, revision: i64) -> Result<Pin, Refusal> {
+    /// A pin blocks GC of later compactions, so hold it only for the duration of a read.
+    pub fn pin(&self, revision: i64) -> Result<Pin, RequestError> {
         self.pin_in_view(revision).map(|(pin, _)| pin)
     }
 
-    /// As [`Reader::pin`], with the view in whose database the revision is readable.
-    fn pin_in_view(&self, revision: i64) -> Result<(Pin, Arc<View>), Refusal> {
+    /// Like [`Reader::pin`], with the view in whose database the revision is readable.
+    fn pin_in_view(&self, revision: i64) -> Result<(Pin, Arc<View>), RequestError> {
         let (pin, view) = self.pin_from(revision);
         let compacted = view.compact_revision;
         if revision < compacted {
-            return Err(Refusal::Compacted {
+            return Err(RequestError::Compacted {
                 requested: revision,
                 compacted,
             });
@@ -128,22 +128,22 @@ impl Reader {
     }
 
     /// Pins the revision of a range, unless it is the view's own: the view keeps that one readable.
-    fn pin_past(&self, view: &View, request: &RangeRequest) -> Result<Option<Pin>, Refusal> {
+    fn pin_older(&self, view: &View, request: &RangeRequest) -> Result<Option<Pin>, RequestError> {
         let is_past = request.revision > 0 && request.revision < view.revision;
         is_past.then(|| self.pin(request.revision)).transpose()
     }
 
-    /// Pins a revision, and returns the newest view, whose compacted revision says what is readable now. Revisions at
-    /// or above both stay readable in that view's database. Nothing is swept in the databases of older views.
+    /// Pins a revision and returns the latest view. Revisions at or above both the pin and the view's compacted
+    /// revision stay readable in that view's database. GC does not run in the databases of older views.
     ///
-    /// The order matters: if the horizon was computed without this pin, that happened before the view was read here,
-    /// and from a compaction that was published already.
+    /// The order matters: if the horizon was computed without this pin, that happened before the view was loaded here,
+    /// and from a compaction that was already published.
     fn pin_from(&self, revision: i64) -> (Pin, Arc<View>) {
         let pin = self.pins.pin(revision);
         (pin, self.view())
     }
 
-    /// The oldest revision that a running read, or a read of the newest view, needs.
+    /// The oldest revision that a running read, or a read of the latest view, needs.
     pub fn oldest_needed(&self) -> i64 {
         self.pins.oldest()
     }
@@ -153,17 +153,17 @@ impl Reader {
         &self,
         view: &View,
         request: &RangeRequest,
-    ) -> Result<Result<RangeAnswer, Refusal>, StoreError> {
+    ) -> Result<Result<RangeResult, RequestError>, StoreError> {
         let mut records = Vec::new();
         let totals = self.range_visit(view, request, &mut |record| records.push(record.clone()))?;
-        Ok(totals.map(|RangeTotals { count, more }| RangeAnswer {
+        Ok(totals.map(|RangeTotals { count, more }| RangeResult {
             records,
             count,
             more,
         }))
     }
 
-    /// Evaluates a range; the records go to `visit`, so that they can be encoded without being gathered.
+    /// Evaluates a range and passes each record to `visit`, so that it can be encoded without buffering.
     ///
     /// `visit` must not read the store.
     pub fn range_visit(
@@ -171,18 +171,19 @@ impl Reader {
         view: &View,
         request: &RangeRequest,
         visit: &mut dyn FnMut(&Record),
-    ) -> Result<Result<RangeTotals, Refusal>, StoreError> {
-        let _pin = match self.pin_past(view, request) {
+    ) -> Result<Result<RangeTotals, RequestError>, StoreError> {
+        let _pin = match self.pin_older(view, request) {
             Ok(pin) => pin,
-            Err(refusal) => return Ok(Err(refusal)),
+            Err(error) => return Ok(Err(error)),
         };
         self.with_source(view, |source| range::range(source, request, visit))
     }
 
-    /// The first records of a range in key order: up to `bytes`, but at least one if there is any, and at most the
-    /// limit. Reads at the revision of `pin`, even if that was compacted since. Costs no more than what it returns.
+    /// Returns the first records of a range in key order: up to `bytes` and the limit, but at least one if there is
+    /// any. Reads at the revision of `pin`, even if that has since been compacted. The cost is proportional to the
+    /// result.
     ///
-    /// None if that is more than `work`, as in [`Reader::range_within`].
+    /// Returns `None` if it would exceed `work`, as in [`Reader::range_within`].
     pub fn page(
         &self,
         view: &View,
@@ -190,51 +191,61 @@ impl Reader {
         request: &RangeRequest,
         bytes: u64,
         work: u64,
-        goes_on: &dyn Fn() -> bool,
-    ) -> Result<Result<Option<Vec<Record>>, Refusal>, StoreError> {
+        should_continue: &dyn Fn() -> bool,
+    ) -> Result<Result<Option<Vec<Record>>, RequestError>, StoreError> {
         let request = RangeRequest {
             revision: pin.map_or(view.revision, Pin::revision),
             ..request.clone()
         };
-        let (room, pace) = (Room::of_page(bytes), Pace::new(work, goes_on));
+        let (budget, work_budget) = (
+            ResponseBudget::for_page(bytes),
+            WorkBudget::new(work, should_continue),
+        );
         let mut records = Vec::new();
         let totals = self.with_source(view, |source| {
             let source = Source {
                 compact_revision: source.compact_revision.min(request.revision),
-                room: Some(&room),
-                pace: Some(&pace),
+                budget: Some(&budget),
+                work_budget: Some(&work_budget),
                 ..*source
             };
             let visit = &mut |record: &Record| records.push(record.clone());
             range::range(&source, &request, visit)
         })?;
-        Ok(totals.map(|_| (!pace.is_over()).then_some(records)))
+        Ok(totals.map(|_| (!work_budget.is_exceeded()).then_some(records)))
     }
 
-    /// Evaluates a range, unless that is more than `work`: a key in memory counts 1, any other key 8 and 1 more for
-    /// each 256 bytes.
+    /// Evaluates a range within a work budget: a key in memory costs 1, any other key 8 plus 1 per 256 bytes.
     ///
-    /// None if it would be more, or `goes_on` says no meanwhile. Allow little work on a thread that others wait for.
+    /// Returns `None` if `work` is exceeded or `should_continue` returns false. Use a small budget on latency-sensitive
+    /// threads.
     pub fn range_within(
         &self,
         view: &View,
         request: &RangeRequest,
         work: u64,
-        goes_on: &dyn Fn() -> bool,
-    ) -> Result<Result<Option<RangeAnswer>, Refusal>, StoreError> {
-        let _pin = match self.pin_past(view, request) {
+        should_continue: &dyn Fn() -> bool,
+    ) -> Result<Result<Option<RangeResult>, RequestError>, StoreError> {
+        let _pin = match self.pin_older(view, request) {
             Ok(pin) => pin,
-            Err(refusal) => return Ok(Err(refusal)),
+            Err(error) => return Ok(Err(error)),
         };
-        let pace = Pace::new(work, goes_on);
+        let work_budget = WorkBudget::new(work, should_continue);
         let mut records = Vec::new();
         let totals = self.with_source(view, |source| {
-            let pace = Some(&pace);
+            let work_budget = Some(&work_budget);
             let visit = &mut |record: &Record| records.push(record.clone());
-            range::range(&Source { pace, ..*source }, request, visit)
+            range::range(
+                &Source {
+                    work_budget,
+                    ..*source
+                },
+                request,
+                visit,
+            )
         })?;
         Ok(totals.map(|RangeTotals { count, more }| {
-            (!pace.is_over()).then_some(RangeAnswer {
+            (!work_budget.is_exceeded()).then_some(RangeResult {
                 records,
                 count,
                 more,
@@ -242,101 +253,102 @@ impl Reader {
         }))
     }
 
-    /// Chooses the keys of a range, whose values [`Reader::read_page`] reads. None if `goes_on` says no meanwhile.
-    pub fn choose(
+    /// Selects the keys of a range; [`Reader::read_page`] reads their values. Returns `None` if `should_continue`
+    /// returns false.
+    pub fn select_keys(
         &self,
         view: &Arc<View>,
         request: &RangeRequest,
-        goes_on: &dyn Fn() -> bool,
-    ) -> Result<Result<Option<Chosen>, Refusal>, StoreError> {
-        let pin = match self.pin_past(view, request) {
+        should_continue: &dyn Fn() -> bool,
+    ) -> Result<Result<Option<SelectedKeys>, RequestError>, StoreError> {
+        let pin = match self.pin_older(view, request) {
             Ok(pin) => pin,
-            Err(refusal) => return Ok(Err(refusal)),
+            Err(error) => return Ok(Err(error)),
         };
-        let pace = Pace::new(u64::MAX, goes_on);
-        let tips = RefCell::default();
+        let work_budget = WorkBudget::new(u64::MAX, should_continue);
+        let entries = RefCell::default();
         let totals = self.with_source(view, |source| {
-            let (pace, tips) = (Some(&pace), Some(&tips));
+            let (work_budget, entries) = (Some(&work_budget), Some(&entries));
             let source = Source {
-                pace,
-                tips,
+                work_budget,
+                entries,
                 ..*source
             };
             range::range(&source, request, &mut |_| {})
         })?;
         Ok(totals.map(|totals| {
-            let kept = (view.clone(), pin);
-            let chosen = Chosen::new(request, tips.into_inner(), totals, kept);
-            (!pace.is_over()).then_some(chosen)
+            let source = (view.clone(), pin);
+            let selected = SelectedKeys::new(request, entries.into_inner(), totals, source);
+            (!work_budget.is_exceeded()).then_some(selected)
         }))
     }
 
-    /// The records of a page of what was chosen.
+    /// Reads the records of one page of the selected keys.
     pub fn read_page(
         &self,
-        chosen: &Chosen,
+        selected: &SelectedKeys,
         page: Range<usize>,
     ) -> Result<Vec<Record>, StoreError> {
-        chosen.read(page)
+        selected.read(page)
     }
 
-    /// As [`Reader::txn`], unless that is more work than [`Reader::range_within`] may do, or `goes_on` says no meanwhile.
+    /// Like [`Reader::txn`], with the work budget and cancellation of [`Reader::range_within`].
     pub fn txn_within(
         &self,
         view: &View,
         request: &TxnRequest,
         work: u64,
-        goes_on: &dyn Fn() -> bool,
-    ) -> Result<Result<Option<TxnResponse>, Refusal>, StoreError> {
-        let pace = Pace::new(work, goes_on);
-        let answer = self.paced_txn(view, request, Some(&pace))?;
-        Ok(if pace.is_over() {
+        should_continue: &dyn Fn() -> bool,
+    ) -> Result<Result<Option<TxnResponse>, RequestError>, StoreError> {
+        let work_budget = WorkBudget::new(work, should_continue);
+        let response = self.txn_with_budget(view, request, Some(&work_budget))?;
+        Ok(if work_budget.is_exceeded() {
             Ok(None)
         } else {
-            answer.map(Some)
+            response.map(Some)
         })
     }
 
-    /// How many keys a transaction looks at, whichever of its branches are taken.
-    pub fn reach(&self, request: &TxnRequest) -> u64 {
-        reach::reach(&self.view().index, request)
+    /// Estimates the number of keys that a transaction scans, over all branches.
+    pub fn estimate_scanned_keys(&self, request: &TxnRequest) -> u64 {
+        scan_estimate::estimate_scanned_keys(&self.view().index, request)
     }
 
-    /// Evaluates a transaction whose operations are all ranges, or transactions of ranges; others are left unanswered.
-    /// Header and answers are the same as from the machine.
+    /// Evaluates a read-only transaction; write operations get empty responses. The header and responses are the same
+    /// as from the state machine.
     pub fn txn(
         &self,
         view: &View,
         request: &TxnRequest,
-    ) -> Result<Result<TxnResponse, Refusal>, StoreError> {
-        self.paced_txn(view, request, None)
+    ) -> Result<Result<TxnResponse, RequestError>, StoreError> {
+        self.txn_with_budget(view, request, None)
     }
 
-    fn paced_txn(
+    fn txn_with_budget(
         &self,
         view: &View,
         request: &TxnRequest,
-        pace: Option<&Pace<'_>>,
-    ) -> Result<Result<TxnResponse, Refusal>, StoreError> {
+        work_budget: Option<&WorkBudget<'_>>,
+    ) -> Result<Result<TxnResponse, RequestError>, StoreError> {
         let lowest = read_txn::lowest_revision(request).filter(|&lowest| lowest < view.revision);
         let pinned = lowest.map(|lowest| self.pin_from(lowest));
         let compacted = pinned
             .as_ref()
-            .map_or(-1, |(_, newest)| newest.compact_revision);
-        let room = Room::new(true);
-        let answer = self.with_source(view, |source| {
+            .map_or(-1, |(_, latest)| latest.compact_revision);
+        let budget = ResponseBudget::new(true);
+        let response = self.with_source(view, |source| {
             let source = Source {
                 compact_revision: source.compact_revision.max(compacted),
-                room: Some(&room),
-                pace,
+                budget: Some(&budget),
+                work_budget,
                 ..*source
             };
             read_txn(&source, request)
         });
-        if room.is_over() {
-            return Ok(Err(Refusal::AnswerTooLong));
+        if budget.is_exceeded() {
+            return Ok(Err(RequestError::ResponseTooLarge));
         }
-        answer
+        response
     }
 
     fn with_source<T>(&self, view: &View, read: impl FnOnce(&Source<'_>) -> T) -> T {
@@ -346,65 +358,65 @@ impl Reader {
             compact_revision: view.compact_revision,
             engine: &*view.engine,
             is_written: true,
-            missed: Some(&|record| self.note_missed(record)),
+            missed: Some(&|record| self.record_miss(record)),
             retained: Some(&self.retained),
-            room: None,
-            pace: None,
-            tips: None,
+            budget: None,
+            work_budget: None,
+            entries: None,
         })
     }
 
-    /// Notes an answered range, so that its next pages are read and counted like this one: `view` is what it was read
-    /// from, `more` whether its limit left keys out. `now` is any clock that does not go back.
-    pub fn note_page(&self, view: &Arc<View>, request: &RangeRequest, more: bool, now: Duration) {
-        self.retained.note(view, request, more, now);
+    /// Records a served range, so that its next pages can use the same view. `view` is the view that it was read from,
+    /// `more` is whether the limit left keys out, and `now` comes from any monotonic clock.
+    pub fn record_page(&self, view: &Arc<View>, request: &RangeRequest, more: bool, now: Duration) {
+        self.retained.record_page(view, request, more, now);
     }
 
-    /// The view of an older revision, if it is held for the pages of a list and is not compacted.
-    pub fn held(&self, view: &View, revision: i64) -> Option<Arc<View>> {
+    /// Returns the view of an older revision, if it is retained for pagination and not compacted.
+    pub fn retained_view(&self, view: &View, revision: i64) -> Option<Arc<View>> {
         let is_readable = revision >= view.compact_revision && revision < view.revision;
         is_readable.then(|| self.retained.find(revision)).flatten()
     }
 
-    /// Drops older views that nobody asked for in a while. Call it from time to time.
+    /// Drops retained views that have been idle for too long. Call this periodically.
     pub fn expire_pages(&self, now: Duration) {
         self.retained.expire(&self.view.load(), now);
     }
 
-    /// The older views that are held.
-    pub fn holding(&self) -> Holding {
-        self.retained.holding(&self.view.load())
+    /// Returns statistics of the retained views.
+    pub fn retained_stats(&self) -> RetainedStats {
+        self.retained.retained_stats(&self.view.load())
     }
 
-    /// Keeps a fetched record for the writer. Never waits for a lock.
-    fn note_missed(&self, record: &Record) {
+    /// Queues a fetched record for the writer to cache. Never blocks.
+    fn record_miss(&self, record: &Record) {
         if let Some(mut missed) = self.missed.try_lock()
-            && missed.len() < MISSED
+            && missed.len() < MAX_MISSED
         {
             missed.push_back(record.clone());
         }
     }
 
-    /// The change sets of the revisions after `after`, up to `up_to`, of keys that are wanted.
+    /// Returns the change sets of the revisions `after + 1 ..= up_to`, for keys that match `filter`.
     ///
-    /// At most `limit_revisions` sets; a revision is never split. The answer says how far the search came: it may stop
-    /// before `up_to` even if few revisions hold a wanted key. `wants` must not read the store.
+    /// Returns at most `limit_revisions` sets and never splits a revision. The result includes the last revision
+    /// scanned, which may be before `up_to` even if few revisions match. `filter` must not read the store.
     pub fn history(
         &self,
         view: &View,
         after: i64,
         up_to: i64,
         limit_revisions: usize,
-        wants: &mut dyn FnMut(&[u8]) -> bool,
-    ) -> Result<Result<History, Refusal>, StoreError> {
-        // The first changes replaced versions that were in force at `after`: pin those, too.
-        let (_pin, newest) = self.pin_from(after);
+        filter: &mut dyn FnMut(&[u8]) -> bool,
+    ) -> Result<Result<History, RequestError>, StoreError> {
+        // The first changes replaced versions that were in effect at `after`: pin those, too.
+        let (_pin, latest) = self.pin_from(after);
         let revisions = (after, up_to.min(view.revision));
-        let compacted = newest.compact_revision;
-        history::read(&*view.engine, compacted, revisions, limit_revisions, wants)
+        let compacted = latest.compact_revision;
+        history::read(&*view.engine, compacted, revisions, limit_revisions, filter)
     }
 
-    /// The version of `key` that was in force just before `before_revision`; none if there was none or it is
+    /// The version of `key` that was in effect just before `before_revision`; `None` if there was none or it is
     /// compacted.
     pub fn previous(&self, key: &[u8], before_revision: i64) -> Result<Option<Record>, StoreError> {
         match self.pin_in_view(before_revision - 1) {
@@ -413,25 +425,25 @@ impl Reader {
         }
     }
 
-    /// Visits the versions of `key` up to a revision, the newest first, until `visit` says no or history ends. Costs no
-    /// more than what it visits, whatever else is stored. `visit` must not read the store.
+    /// Visits the versions of `key` up to a revision, latest first, until `visit` returns false or the history ends.
+    /// The cost is proportional to the versions visited. `visit` must not read the store.
     pub fn versions(
         &self,
         key: &[u8],
         up_to: i64,
         visit: &mut dyn FnMut(Version) -> bool,
     ) -> Result<(), StoreError> {
-        // The version in force at the compacted revision is the last one that is visited.
-        let (_pin, newest) = self.pin_from(self.view().compact_revision);
-        let compacted = newest.compact_revision;
-        let up_to = up_to.min(newest.revision);
+        // The version in effect at the compacted revision is the last one that is visited.
+        let (_pin, latest) = self.pin_from(self.view().compact_revision);
+        let compacted = latest.compact_revision;
+        let up_to = up_to.min(latest.revision);
         if up_to < compacted {
             return Ok(());
         }
-        history::versions(&*newest.engine, compacted, key, up_to, visit)
+        history::versions(&*latest.engine, compacted, key, up_to, visit)
     }
 
-    /// When `key` was changed at a revision, in milliseconds since 1970; 0 if that is not known.
+    /// Returns the time at which `key` was changed at a revision, in Unix milliseconds; 0 if unknown.
     pub fn time_of(&self, key: &[u8], revision: i64) -> Result<u64, StoreError> {
         let mut time_ms = 0;
         self.versions(key, revision, &mut |version| {
@@ -443,43 +455,44 @@ impl Reader {
         Ok(time_ms)
     }
 
-    /// etcd's hash of the history up to a revision, 0 for the newest; none if `goes_on` says no meanwhile. After a
-    /// newer compaction it reads the newest view instead.
+    /// Computes etcd's hash of the history up to a revision (0 for the latest). Returns `None` if `should_continue`
+    /// returns false. After a newer compaction it uses the latest view instead.
     ///
-    /// Reads everything that is stored, so this is not for a thread that others wait for.
+    /// Reads all stored data, so it may block for a long time.
     pub fn hash_kv(
         &self,
         view: &View,
         revision: i64,
-        goes_on: &dyn Fn() -> bool,
-    ) -> Result<Result<Option<KvHash>, Refusal>, StoreError> {
-        let (_pin, newest) = self.pin_from(view.compact_revision);
-        if newest.compact_revision > view.compact_revision {
-            return self.hash_kv(&newest, revision, goes_on);
+        should_continue: &dyn Fn() -> bool,
+    ) -> Result<Result<Option<KvHash>, RequestError>, StoreError> {
+        let (_pin, latest) = self.pin_from(view.compact_revision);
+        if latest.compact_revision > view.compact_revision {
+            return self.hash_kv(&latest, revision, should_continue);
         }
         let compacted = view.compact_revision;
-        hash::kv(&*view.engine, view, compacted, revision, goes_on)
+        hash::kv(&*view.engine, view, compacted, revision, should_continue)
     }
 
-    /// A hash of all that is the same on every member; none if `goes_on` says no meanwhile. Reads everything, too.
-    pub fn hash_whole(
+    /// Hashes all that is identical on every member. Returns `None` if `should_continue` returns false. Reads all
+    /// stored data.
+    pub fn hash_all(
         &self,
         view: &View,
-        goes_on: &dyn Fn() -> bool,
+        should_continue: &dyn Fn() -> bool,
     ) -> Result<Option<u32>, StoreError> {
-        let (_pin, newest) = self.pin_from(view.compact_revision);
-        if newest.compact_revision > view.compact_revision {
-            return self.hash_whole(&newest, goes_on);
+        let (_pin, latest) = self.pin_from(view.compact_revision);
+        if latest.compact_revision > view.compact_revision {
+            return self.hash_all(&latest, should_continue);
         }
-        hash::whole(&*view.engine, view, view.compact_revision, goes_on)
+        hash::all(&*view.engine, view, view.compact_revision, should_continue)
     }
 
-    /// The engine of the newest view. Do not keep it: see [`Reader::swap_engine`].
+    /// The engine of the latest view. Do not keep it: see [`Reader::swap_engine`].
     pub fn engine(&self) -> Arc<dyn StateEngine> {
         self.view.load().engine.clone()
     }
 
-    /// An engine that is always that of the newest view.
+    /// An engine that is always that of the latest view.
     pub fn swap_engine(&self) -> SwapEngine {
         SwapEngine::new(self.view.clone())
     }

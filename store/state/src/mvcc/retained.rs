@@ -1,12 +1,11 @@
-//! Views kept for the next pages of lists that stopped at their limit.
+//! Views retained for the next pages of paginated lists.
 //!
-//! A client that lists page by page names the revision of its first page in all later ones. While the view of that
-//! revision is held, such a page is read and counted like one of the newest state; without it the engine has to be
-//! scanned to the end of the range for the count. So this is about speed alone: nothing is wrong without a view.
+//! A paginating client requests all later pages at the revision of its first page. While the view of that revision is
+//! retained, such a page is read and counted from its index; without it, the count needs an engine scan to the end of
+//! the range. This is only an optimization: results are the same without a view.
 //!
-//! A view that is held makes the writer copy what it changes, and keeps replaced records in memory. Both are bounded:
-//! by the number of views, by how soon they follow each other, and by an estimate of their bytes. The caller passes the
-//! time.
+//! A retained view makes the writer copy the nodes that it modifies, and keeps replaced records in memory. Both costs
+//! are bounded by limits on the number of views, their rate and their estimated size. The caller passes the time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -18,14 +17,14 @@ use parking_lot::Mutex;
 
 use super::reader::View;
 
-/// How long a view waits for the next page.
-const LIFETIME: Duration = Duration::from_secs(60);
-/// Views held at most.
-const MOST: usize = 16;
-/// Views that may follow each other at once; further ones only after [`SPACING`].
-const AT_ONCE: usize = 4;
-/// The writer copies each node that it changes once for each view, so views must not follow each other too soon.
-const SPACING: Duration = Duration::from_millis(50);
+/// How long an unused view is retained.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The maximum number of retained views.
+const MAX_VIEWS: usize = 16;
+/// The number of views that may be retained in a burst; further ones must be [`MIN_INTERVAL`] apart.
+const BURST: usize = 4;
+/// The writer copies each modified node once per view, so new views are rate-limited.
+const MIN_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Bytes of a leaf of the index.
 const LEAF_BYTES: u64 = 1024;
@@ -34,64 +33,72 @@ const LEAF_KEYS: u64 = 24;
 /// Bytes of a record with a tiny value.
 const KEY_BYTES: u64 = 96;
 
-/// How much the writer has done to the index since the machine was opened; the difference between two views says
-/// what the older one keeps in memory.
+/// Index edits since the state machine was opened. The difference between two views estimates the memory that the older
+/// one retains.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Edits {
+pub struct EditCounts {
     /// Keys set or removed.
     pub count: u64,
     /// Bytes of the records that were replaced or removed.
     pub bytes: u64,
 }
 
-/// What is held at the moment.
+/// Statistics of the retained views.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Holding {
-    /// Views.
+pub struct RetainedStats {
+    /// The number of views.
     pub views: usize,
-    /// Estimate of what they keep in memory beside the newest view.
+    /// Their estimated memory use in addition to the latest view.
     pub bytes: u64,
 }
 
-/// The views that are held.
+/// The retained views.
 #[derive(Debug)]
-pub(crate) struct Retained {
-    roots: Mutex<Vec<Root>>,
-    /// How many views there are, so that nobody takes the lock for nothing.
+pub(crate) struct RetainedViews {
+    views: Mutex<Vec<RetainedView>>,
+    /// The number of views, for skipping the lock when there are none.
     len: AtomicUsize,
     budget_bytes: u64,
 }
 
 #[derive(Debug)]
-struct Root {
+struct RetainedView {
     view: Arc<View>,
-    taken: Duration,
-    used: Duration,
-    /// Lists that began at this view and have not come to their end.
+    created_at: Duration,
+    used_at: Duration,
+    /// The number of unfinished lists that started at this view.
     lists: usize,
 }
 
-impl Retained {
+impl RetainedViews {
     pub(crate) fn new(budget_bytes: u64) -> Self {
         Self {
-            roots: Mutex::default(),
+            views: Mutex::default(),
             len: AtomicUsize::new(0),
             budget_bytes,
         }
     }
 
-    /// The view of a revision, if it is held.
+    /// Returns the view of a revision, if it is retained.
     pub(crate) fn find(&self, revision: i64) -> Option<Arc<View>> {
         if self.len.load(Ordering::Acquire) == 0 {
             return None;
         }
-        let roots = self.roots.lock();
-        let root = roots.iter().find(|root| root.view.revision == revision)?;
-        Some(root.view.clone())
+        let views = self.views.lock();
+        let retained = views
+            .iter()
+            .find(|retained| retained.view.revision == revision)?;
+        Some(retained.view.clone())
     }
 
-    /// Notes an answered range: `view` is the newest one when it was read, `more` whether the limit left keys out.
-    pub(crate) fn note(&self, view: &Arc<View>, request: &RangeRequest, more: bool, now: Duration) {
+    /// Records a served range: `view` was the latest when it was read, and `more` is whether the limit left keys out.
+    pub(crate) fn record_page(
+        &self,
+        view: &Arc<View>,
+        request: &RangeRequest,
+        more: bool,
+        now: Duration,
+    ) {
         // Only a request in key order, and for more than one key, can continue from its last key.
         let is_page = request.limit > 1
             && !request.range_end.is_empty()
@@ -106,110 +113,117 @@ impl Retained {
         } else {
             request.revision
         };
-        let mut roots = self.roots.lock();
-        let found = roots.iter().position(|root| root.view.revision == revision);
+        let mut views = self.views.lock();
+        let found = views
+            .iter()
+            .position(|retained| retained.view.revision == revision);
         match (found, more) {
-            (Some(place), true) => {
-                let root = &mut roots[place];
-                root.used = now;
-                root.lists += usize::from(is_first);
+            (Some(pos), true) => {
+                let retained = &mut views[pos];
+                retained.used_at = now;
+                retained.lists += usize::from(is_first);
             }
-            // A later page without a rest ends its list; a first page without a rest never began one.
-            (Some(place), false) if !is_first => {
-                let root = &mut roots[place];
-                root.used = now;
-                root.lists = root.lists.saturating_sub(1);
-                if root.lists == 0 {
-                    roots.remove(place);
+            // A later page without `more` ends its list; a first page without `more` never started one.
+            (Some(pos), false) if !is_first => {
+                let retained = &mut views[pos];
+                retained.used_at = now;
+                retained.lists = retained.lists.saturating_sub(1);
+                if retained.lists == 0 {
+                    views.remove(pos);
                 }
             }
             (None, true) if revision == view.revision => {
-                hold(&mut roots, view.clone(), usize::from(is_first), now);
-                self.shrink(&mut roots, view);
+                retain_view(&mut views, view.clone(), usize::from(is_first), now);
+                self.shrink(&mut views, view);
             }
             _ => {}
         }
-        self.len.store(roots.len(), Ordering::Release);
+        self.len.store(views.len(), Ordering::Release);
     }
 
-    /// Drops views that waited too long or are compacted, and the oldest views while all together keep too much in
-    /// memory.
-    pub(crate) fn expire(&self, newest: &View, now: Duration) {
+    /// Drops idle and compacted views, then the oldest views until the rest fit the memory budget.
+    pub(crate) fn expire(&self, latest: &View, now: Duration) {
         if self.len.load(Ordering::Acquire) == 0 {
             return;
         }
-        let mut roots = self.roots.lock();
-        // No page is read at a compacted revision, but while its view is held nothing of it can be freed.
-        let is_readable = |root: &Root| root.view.revision >= newest.compact_revision;
-        roots.retain(|root| is_readable(root) && now.saturating_sub(root.used) < LIFETIME);
-        self.shrink(&mut roots, newest);
-        self.len.store(roots.len(), Ordering::Release);
+        let mut views = self.views.lock();
+        // No page is read at a compacted revision, but its view would block GC.
+        let is_readable =
+            |retained: &RetainedView| retained.view.revision >= latest.compact_revision;
+        views.retain(|retained| {
+            is_readable(retained) && now.saturating_sub(retained.used_at) < IDLE_TIMEOUT
+        });
+        self.shrink(&mut views, latest);
+        self.len.store(views.len(), Ordering::Release);
     }
 
     /// Drops all views: the engine's state was replaced.
     pub(crate) fn clear(&self) {
-        self.roots.lock().clear();
+        self.views.lock().clear();
         self.len.store(0, Ordering::Release);
     }
 
-    pub(crate) fn holding(&self, newest: &View) -> Holding {
-        let roots = self.roots.lock();
-        Holding {
-            views: roots.len(),
-            bytes: bytes(&roots, newest),
+    pub(crate) fn retained_stats(&self, latest: &View) -> RetainedStats {
+        let views = self.views.lock();
+        RetainedStats {
+            views: views.len(),
+            bytes: bytes(&views, latest),
         }
     }
 
-    fn shrink(&self, roots: &mut Vec<Root>, newest: &View) {
-        while bytes(roots, newest) > self.budget_bytes {
-            // By age, not by use: the oldest one keeps the most.
-            let Some(oldest) = place_of_least(roots, |root| root.view.revision) else {
+    fn shrink(&self, views: &mut Vec<RetainedView>, latest: &View) {
+        while bytes(views, latest) > self.budget_bytes {
+            // Evict by age, not by last use: the oldest view retains the most.
+            let Some(oldest) = position_of_min(views, |retained| retained.view.revision) else {
                 return;
             };
-            roots.remove(oldest);
+            views.remove(oldest);
         }
     }
 }
 
-fn hold(roots: &mut Vec<Root>, view: Arc<View>, lists: usize, now: Duration) {
-    let last = roots.iter().map(|root| root.taken).max();
-    let is_soon = last.is_some_and(|last| now.saturating_sub(last) < SPACING);
-    if roots.len() >= AT_ONCE && is_soon {
+fn retain_view(views: &mut Vec<RetainedView>, view: Arc<View>, lists: usize, now: Duration) {
+    let last = views.iter().map(|retained| retained.created_at).max();
+    let is_too_soon = last.is_some_and(|last| now.saturating_sub(last) < MIN_INTERVAL);
+    if views.len() >= BURST && is_too_soon {
         return;
     }
-    if roots.len() >= MOST
-        && let Some(idle) = place_of_least(roots, |root| root.used)
+    if views.len() >= MAX_VIEWS
+        && let Some(idle) = position_of_min(views, |retained| retained.used_at)
     {
-        roots.remove(idle);
+        views.remove(idle);
     }
-    roots.push(Root {
+    views.push(RetainedView {
         view,
-        taken: now,
-        used: now,
+        created_at: now,
+        used_at: now,
         lists,
     });
 }
 
-fn place_of_least<K: Ord>(roots: &[Root], by: impl Fn(&Root) -> K) -> Option<usize> {
-    (0..roots.len()).min_by_key(|&place| by(&roots[place]))
+fn position_of_min<K: Ord>(
+    views: &[RetainedView],
+    by: impl Fn(&RetainedView) -> K,
+) -> Option<usize> {
+    (0..views.len()).min_by_key(|&pos| by(&views[pos]))
 }
 
-/// Bytes that views keep in memory beside the newest one. Each has its own copies of nodes, at most all of both of the
-/// writer's indexes. Replaced records are shared: the oldest view has all of them.
-fn bytes(roots: &[Root], newest: &View) -> u64 {
-    let kept = |root: &Root| {
-        let (view, since) = (&*root.view, newest.edits.since(root.view.edits));
+/// Estimates the memory that views retain in addition to the latest one. Each has its own copies of nodes, at most all
+/// of both of the writer's indexes. Replaced records are shared: the oldest view has all of them.
+fn bytes(views: &[RetainedView], latest: &View) -> u64 {
+    let kept = |retained: &RetainedView| {
+        let (view, since) = (&*retained.view, latest.edits.since(retained.view.edits));
         let keys = view.index.len() as u64;
         let nodes = since.count.min(2 * keys / LEAF_KEYS + 1) * LEAF_BYTES;
         let records = since.bytes.min(view.cached_bytes as u64 + keys * KEY_BYTES);
         (nodes, records)
     };
-    let nodes: u64 = roots.iter().map(|root| kept(root).0).sum();
-    let records = roots.iter().map(|root| kept(root).1).max();
+    let nodes: u64 = views.iter().map(|retained| kept(retained).0).sum();
+    let records = views.iter().map(|retained| kept(retained).1).max();
     nodes + records.unwrap_or(0)
 }
 
-impl Edits {
+impl EditCounts {
     fn since(self, older: Self) -> Self {
         Self {
             count: self.count.saturating_sub(older.count),

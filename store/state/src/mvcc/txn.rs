@@ -12,14 +12,14 @@ use holdfast_proto::etcd::etcdserverpb::{
 };
 
 use super::range::{
-    self, Interval, POINT_READS, RangeTotals, Selection, Source, full, paced_versions,
+    self, Interval, MAX_POINT_READS, RangeTotals, Selection, Source, load_record, versions_within,
 };
 use super::writer::{Writer, header};
 use crate::engine::Step;
 use crate::schema;
 use crate::types::error::StoreError;
-use crate::types::record::{Record, Tags, Tip};
-use crate::types::response::Refusal;
+use crate::types::record::{IndexEntry, Record, VersionMeta};
+use crate::types::response::RequestError;
 
 /// The branch that the compares chose, nested transactions included.
 pub(super) struct Path<'a> {
@@ -38,7 +38,7 @@ pub(super) enum PathStep<'a> {
 }
 
 impl Path<'_> {
-    /// Whether the answer holds keys and values.
+    /// Returns whether the response holds keys and values.
     fn has_data(&self) -> bool {
         self.steps.iter().any(|step| match step {
             PathStep::Range(_) => true,
@@ -51,32 +51,32 @@ impl Path<'_> {
 }
 
 impl Writer<'_> {
-    /// Carries out a transaction, or nothing of it.
+    /// Applies a transaction atomically.
     pub(crate) fn txn(
         &mut self,
         request: &TxnRequest,
-    ) -> Result<Result<TxnResponse, Refusal>, StoreError> {
+    ) -> Result<Result<TxnResponse, RequestError>, StoreError> {
         // The whole path is chosen by the state before the transaction.
-        let path = choose(&self.source(), request)?;
-        if let Err(refusal) = self.check_path(&path) {
-            return Ok(Err(refusal));
+        let path = compare_to_path(&self.source(), request)?;
+        if let Err(error) = self.check_path(&path) {
+            return Ok(Err(error));
         }
-        // Reads see earlier writes of the transaction, so only carrying it out shows how long the answer is.
-        let end = self.batch.end();
-        self.formers = path.has_data().then(Vec::new);
+        // Reads see earlier writes of the transaction, so the response size is known only after executing it.
+        let savepoint = self.batch.savepoint();
+        self.undo_log = path.has_data().then(Vec::new);
         let mut response = self.run(&path)?;
-        if self.room.is_over() {
-            self.take_back(end);
-            return Ok(Err(Refusal::AnswerTooLong));
+        if self.budget.is_exceeded() {
+            self.roll_back(savepoint);
+            return Ok(Err(RequestError::ResponseTooLarge));
         }
-        self.formers = None;
+        self.undo_log = None;
         self.keep_superseded();
         response.header = self.header();
         Ok(Ok(response))
     }
 
-    /// What must hold before anything of a path is written.
-    fn check_path(&self, path: &Path<'_>) -> Result<(), Refusal> {
+    /// Checks the preconditions of a path before any of it is written.
+    fn check_path(&self, path: &Path<'_>) -> Result<(), RequestError> {
         for step in &path.steps {
             match step {
                 PathStep::Range(request) => check_range(&self.source(), request)?,
@@ -91,7 +91,7 @@ impl Writer<'_> {
     fn run(&mut self, path: &Path<'_>) -> Result<TxnResponse, StoreError> {
         let mut responses = Vec::with_capacity(path.steps.len());
         for step in &path.steps {
-            if self.room.is_over() {
+            if self.budget.is_exceeded() {
                 break;
             }
             let response = match step {
@@ -116,19 +116,19 @@ impl Writer<'_> {
 
     /// A range inside a transaction sees the writes before it, unless it names a revision.
     fn txn_range(&mut self, request: &RangeRequest) -> Result<RangeResponse, StoreError> {
-        let shown = self.shown_revision();
+        let visible = self.visible_revision();
         let source = Source {
-            revision: shown,
-            room: Some(&self.room),
+            revision: visible,
+            budget: Some(&self.budget),
             ..self.source()
         };
         let mut kvs = Vec::new();
         let mut visit = |record: &Record| kvs.push(record.to_key_value());
-        let asked = request.revision;
-        let totals = if asked <= 0 || asked == shown {
+        let requested = request.revision;
+        let totals = if requested <= 0 || requested == visible {
             range::range(&source, request, &mut visit)?
-        } else if asked <= self.written_revision {
-            let index = self.twin.published();
+        } else if requested <= self.written_revision {
+            let index = self.indexes.published();
             let revision = self.written_revision;
             let written = Source {
                 index,
@@ -138,31 +138,31 @@ impl Writer<'_> {
             };
             range::range(&written, request, &mut visit)?
         } else {
-            let tips = self.tips_at(request, asked);
-            range::range_of(&source, request, tips, &mut visit)?
+            let entries = self.entries_at(request, requested);
+            range::range_over(&source, request, entries, &mut visit)?
         };
-        // Revisions were checked before the first write, and `room` tells if the answer is too long.
+        // Revisions were checked before the first write, and the caller checks the response budget.
         let RangeTotals { count, more } = totals.unwrap_or_default();
         Ok(RangeResponse {
-            header: header(shown),
+            header: header(visible),
             kvs,
             more,
             count,
         })
     }
 
-    /// The tips of a selection at a revision of this batch, which neither an index nor the engine shows.
-    fn tips_at(&self, request: &RangeRequest, revision: i64) -> Vec<Tip> {
+    /// The index entries of a selection at a revision of this batch, which neither an index nor the engine shows.
+    fn entries_at(&self, request: &RangeRequest, revision: i64) -> Vec<IndexEntry> {
         let selection = Selection::new(&request.key, &request.range_end);
-        let mut tips: BTreeMap<Vec<u8>, Tip> = BTreeMap::new();
-        let mut add = |tip: &Tip| tips.insert(tip.key().to_vec(), tip.clone());
+        let mut entries: BTreeMap<Vec<u8>, IndexEntry> = BTreeMap::new();
+        let mut add = |entry: &IndexEntry| entries.insert(entry.key().to_vec(), entry.clone());
         match selection {
             Selection::Key(key) => {
-                self.twin.published().get(key).map(&mut add);
+                self.indexes.published().get(key).map(&mut add);
             }
             Selection::Interval(interval) => {
-                self.twin.published().range(&interval).for_each(|tip| {
-                    add(tip);
+                self.indexes.published().range(&interval).for_each(|entry| {
+                    add(entry);
                 });
             }
         }
@@ -173,17 +173,17 @@ impl Writer<'_> {
                 continue;
             }
             if change.is_delete {
-                tips.remove(key);
+                entries.remove(key);
             } else {
-                tips.insert(key.to_vec(), Tip::from(change.record.clone()));
+                entries.insert(key.to_vec(), IndexEntry::from(change.record.clone()));
             }
         }
-        tips.into_values().collect()
+        entries.into_values().collect()
     }
 }
 
-/// Chooses the path by what `source` shows.
-pub(super) fn choose<'r>(
+/// Evaluates the compares against `source` and returns the resulting path.
+pub(super) fn compare_to_path<'r>(
     source: &Source<'_>,
     request: &'r TxnRequest,
 ) -> Result<Path<'r>, StoreError> {
@@ -204,7 +204,7 @@ pub(super) fn choose<'r>(
             Some(Request::RequestRange(request)) => PathStep::Range(request),
             Some(Request::RequestPut(request)) => PathStep::Put(request),
             Some(Request::RequestDeleteRange(request)) => PathStep::DeleteRange(request),
-            Some(Request::RequestTxn(request)) => PathStep::Txn(choose(source, request)?),
+            Some(Request::RequestTxn(request)) => PathStep::Txn(compare_to_path(source, request)?),
             None => PathStep::Nothing,
         })
     };
@@ -212,107 +212,109 @@ pub(super) fn choose<'r>(
     Ok(Path { succeeded, steps })
 }
 
-/// Whether every key of a compare satisfies it; no key at all is one missing key. Also false once the pace is over.
+/// Returns whether every key of a compare satisfies it; an empty range counts as one missing key. Also false once the
+/// work budget is exceeded.
 fn holds(source: &Source<'_>, compare: &Compare) -> Result<bool, StoreError> {
     let interval = match Selection::new(&compare.key, &compare.range_end) {
-        Selection::Key(key) => return tip_holds(source, compare, source.index.get(key)),
+        Selection::Key(key) => return entry_holds(source, compare, source.index.get(key)),
         Selection::Interval(interval) => interval,
     };
-    let tips = source.index.range(&interval);
-    if tips.len() == 0 {
-        return tip_holds(source, compare, None);
+    let entries = source.index.range(&interval);
+    if entries.len() == 0 {
+        return entry_holds(source, compare, None);
     }
-    let is_of_values = compare.target == CompareTarget::Value as i32;
+    let is_value_compare = compare.target == CompareTarget::Value as i32;
     let mut point_reads = 0;
-    for tip in tips {
-        if is_of_values && tip.record().is_none() {
-            if point_reads == POINT_READS {
-                let start = tip.key();
+    for entry in entries {
+        if is_value_compare && entry.record().is_none() {
+            if point_reads == MAX_POINT_READS {
+                let start = entry.key();
                 return values_hold(source, compare, Interval { start, ..interval });
             }
             point_reads += 1;
         }
-        if !tip_holds(source, compare, Some(tip))? {
+        if !entry_holds(source, compare, Some(entry))? {
             return Ok(false);
         }
     }
     Ok(true)
 }
 
-/// [`holds`] for values, if many of them are not in memory: one scan reads them.
+/// Like [`holds`], for many stripped values: reads them in one scan.
 fn values_hold(
     source: &Source<'_>,
     compare: &Compare,
     interval: Interval<'_>,
 ) -> Result<bool, StoreError> {
-    let check = |tip: &Tip, stored: Option<&Record>| {
+    let check = |entry: &IndexEntry, stored: Option<&Record>| {
         if !source.spend(1) {
             return Ok(false);
         }
         // What this batch has written is in the index and in memory, but not in the engine yet.
-        let stored = stored.filter(|stored| stored.key() == tip.key());
-        let record = tip.record().or(stored);
-        let missing = || StoreError::damaged("a key of the index has no version in family kv");
+        let stored = stored.filter(|stored| stored.key() == entry.key());
+        let record = entry.record().or(stored);
+        let missing =
+            || StoreError::corrupt("a key of the index has no version in column family kv");
         let value = record.ok_or_else(missing)?.value();
-        Ok(satisfies(compare, value.cmp(wanted_value(compare))))
+        Ok(satisfies(compare, value.cmp(expected_value(compare))))
     };
-    let mut tips = source.index.range(&interval).peekable();
+    let mut entries = source.index.range(&interval).peekable();
     let mut holds = true;
-    paced_versions(
+    versions_within(
         source.engine,
         &Selection::Interval(interval),
         source.revision,
-        source.pace,
+        source.work_budget,
         &mut |stored| {
             let record = schema::kv_value(stored)?.2;
-            // A key that the batch has deleted has no tip.
-            while holds && let Some(tip) = tips.next_if(|tip| tip.key() <= record.key()) {
-                holds = check(tip, Some(&record))?;
+            // A key that the batch has deleted has no index entry.
+            while holds && let Some(entry) = entries.next_if(|entry| entry.key() <= record.key()) {
+                holds = check(entry, Some(&record))?;
             }
             Ok(if holds { Step::Next } else { Step::Stop })
         },
     )?;
-    while holds && let Some(tip) = tips.next() {
-        holds = check(tip, None)?;
+    while holds && let Some(entry) = entries.next() {
+        holds = check(entry, None)?;
     }
     Ok(holds)
 }
 
-fn tip_holds(
+fn entry_holds(
     source: &Source<'_>,
     compare: &Compare,
-    tip: Option<&Tip>,
+    entry: Option<&IndexEntry>,
 ) -> Result<bool, StoreError> {
     if !source.spend(1) {
         return Ok(false);
     }
-    let tags = tip.map_or(Tags::default(), Tip::tags);
+    let meta = entry.map_or(VersionMeta::default(), IndexEntry::meta);
     let union = compare.target_union.as_ref();
-    let number = |found: i64, wanted: Option<i64>| found.cmp(&wanted.unwrap_or(0));
+    let number = |found: i64, expected: Option<i64>| found.cmp(&expected.unwrap_or(0));
     let order = match CompareTarget::try_from(compare.target) {
         Ok(CompareTarget::Version) => number(
-            tags.version,
+            meta.version,
             union.and_then(|union| match union {
                 TargetUnion::Version(version) => Some(*version),
                 _ => None,
             }),
         ),
         Ok(CompareTarget::Create) => number(
-            tags.create_revision,
+            meta.create_revision,
             union.and_then(|union| match union {
                 TargetUnion::CreateRevision(revision) => Some(*revision),
                 _ => None,
             }),
         ),
         Ok(CompareTarget::Mod) => number(
-            tags.mod_revision,
+            meta.mod_revision,
             union.and_then(|union| match union {
                 TargetUnion::ModRevision(revision) => Some(*revision),
                 _ => None,
             }),
         ),
         Ok(CompareTarget::Lease) => number(
-            tags.lease,
+            meta.lease,
             union.and_then(|union| match union {
                 TargetUnion::Lease(lease) => Some(*lease),
                 _ => None,
@@ -320,27 +322,29 @@ fn tip_holds(
         ),
         Ok(CompareTarget::Value) => {
             // A missing key has no value that could equal or differ.
-            let Some(tip) = tip else { return Ok(false) };
-            if tip.record().is_none() && !source.reads(tip.encoded_len()) {
+            let Some(entry) = entry else { return Ok(false) };
+            if entry.record().is_none() && !source.reads(entry.encoded_len()) {
                 return Ok(false);
             }
-            full(source.engine, tip)?.value().cmp(wanted_value(compare))
+            load_record(source.engine, entry)?
+                .value()
+                .cmp(expected_value(compare))
         }
-        // etcd does the same with numbers that it does not know.
+        // etcd treats unknown targets the same way.
         Err(_) => Ordering::Equal,
     };
     Ok(satisfies(compare, order))
 }
 
-/// The value that a compare wants.
-fn wanted_value(compare: &Compare) -> &[u8] {
+/// The expected value of a compare.
+fn expected_value(compare: &Compare) -> &[u8] {
     match &compare.target_union {
         Some(TargetUnion::Value(value)) => value,
         _ => &[],
     }
 }
 
-/// Whether a compare accepts how the found value compares to the wanted one.
+/// Returns whether the ordering of the actual and the expected value satisfies a compare.
 fn satisfies(compare: &Compare, order: Ordering) -> bool {
     match CompareResult::try_from(compare.result) {
         Ok(CompareResult::Equal) => order.is_eq(),
@@ -351,18 +355,18 @@ fn satisfies(compare: &Compare, order: Ordering) -> bool {
     }
 }
 
-/// Whether a range of a transaction may be read at the revision it names.
-pub(super) fn check_range(source: &Source<'_>, request: &RangeRequest) -> Result<(), Refusal> {
+/// Checks that the revision of a range in a transaction is readable.
+pub(super) fn check_range(source: &Source<'_>, request: &RangeRequest) -> Result<(), RequestError> {
     let requested = request.revision;
     if requested > source.revision {
-        return Err(Refusal::FutureRevision {
+        return Err(RequestError::FutureRevision {
             requested,
             current: source.revision,
         });
     }
-    // Here a negative revision counts as a revision; outside of transactions it does not.
+    // A negative revision is checked here, though outside of transactions it means the latest.
     if requested != 0 && requested < source.compact_revision {
-        return Err(Refusal::Compacted {
+        return Err(RequestError::Compacted {
             requested,
             compacted: source.compact_revision,
         });

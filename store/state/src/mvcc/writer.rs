@@ -8,28 +8,29 @@ use holdfast_proto::command::auth_change::Change as AuthChange;
 use holdfast_proto::command::member_change::Change as MemberChange;
 use holdfast_proto::etcd::etcdserverpb::{AlarmRequest, AlarmResponse, ResponseHeader};
 
-use super::double_buffer::Twin;
+use super::double_buffer::DoubleBuffer;
 use super::history::{Change, ChangeSet, Previous};
 use super::range::Source;
-use super::room::Room;
-use crate::auth::{Auth, Caller, Denial, Edit, LoginChange, has_no_password};
+use super::response_budget::ResponseBudget;
+use crate::auth::{Auth, Caller, Edit, TokenChange, has_no_password};
 use crate::cluster::alarms::Alarms;
 use crate::cluster::members::Members;
-use crate::engine::{Batch, Family, StateEngine};
+use crate::engine::{Batch, StateEngine};
 use crate::lease::{LeaseChange, Leases};
 use crate::schema;
-use crate::schema::{AuthItem, Op, Stamp};
+use crate::schema::{AuthItem, Family, Op, Stamp};
+use crate::types::auth_error::AuthError;
 use crate::types::feature_level;
-use crate::types::record::{Fields, Record, Tags, Tip};
-use crate::types::response::{Answer, Refusal};
+use crate::types::record::{Fields, IndexEntry, Record, VersionMeta};
+use crate::types::response::{CommandResponse, RequestError};
 
 /// Evaluates commands one after the other; each sees what those before it did.
 pub(crate) struct Writer<'a> {
     pub(crate) engine: &'a dyn StateEngine,
-    pub(crate) twin: &'a mut Twin,
+    pub(crate) indexes: &'a mut DoubleBuffer,
     pub(crate) batch: &'a mut Batch,
     pub(crate) scratch: &'a mut Vec<u8>,
-    /// The newest finished revision.
+    /// The latest finished revision.
     pub(crate) revision: i64,
     /// The revision that the published index and the engine show.
     pub(crate) written_revision: i64,
@@ -37,24 +38,24 @@ pub(crate) struct Writer<'a> {
     pub(crate) alarms: &'a mut Arc<Alarms>,
     pub(crate) members: &'a mut Arc<Members>,
     pub(crate) auth: &'a mut Arc<Auth>,
-    /// What this batch did to the tokens of users.
-    pub(crate) login_changes: Vec<LoginChange>,
+    /// The auth token changes of this batch.
+    pub(crate) token_changes: Vec<TokenChange>,
     pub(crate) leases: &'a Leases,
-    /// What this batch did to leases.
+    /// The lease changes of this batch.
     pub(crate) lease_changes: Vec<LeaseChange>,
-    /// The cluster's level as of the current entry.
-    pub(crate) level: u32,
-    /// The leader's time when the current entry was proposed, in milliseconds since 1970; 0 if the level does not allow it
-    /// to be kept.
+    /// The cluster's feature level as of the current entry.
+    pub(crate) feature_level: u32,
+    /// The leader's time when the current entry was proposed, in Unix milliseconds; 0 if the feature level does not
+    /// allow storing it.
     pub(crate) time_ms: u64,
-    /// The user of the current command; empty if there is none, or if the level does not allow it to be kept.
+    /// The user of the current command; empty if there is none, or if the feature level does not allow storing it.
     pub(crate) author: String,
     /// Changes of the current command; they become one revision.
     pub(crate) changes: Vec<Change>,
-    /// The former tips of those changes, in their order, while the command may have to be taken back.
-    pub(crate) formers: Option<Vec<Option<Tip>>>,
-    /// The room for the answer of the current command.
-    pub(crate) room: Room,
+    /// The previous index entries of those changes, in order, while the command may have to be rolled back.
+    pub(crate) undo_log: Option<Vec<Option<IndexEntry>>>,
+    /// The response budget of the current command.
+    pub(crate) budget: ResponseBudget,
     /// Finished revisions of this batch.
     pub(crate) sets: Vec<Arc<ChangeSet>>,
 }
@@ -72,47 +73,47 @@ impl Writer<'_> {
         }
     }
 
-    /// The revision that the current command shows at this point.
-    pub(crate) fn shown_revision(&self) -> i64 {
+    /// The revision that the current command sees at this point.
+    pub(crate) fn visible_revision(&self) -> i64 {
         self.revision + i64::from(!self.changes.is_empty())
     }
 
     /// A header as of this point of the current command.
     pub(crate) fn header(&self) -> Option<ResponseHeader> {
-        header(self.shown_revision())
+        header(self.visible_revision())
     }
 
     pub(crate) fn source(&self) -> Source<'_> {
         Source {
-            index: self.twin.working(),
+            index: self.indexes.working(),
             revision: self.revision,
             compact_revision: self.compact_revision,
             engine: self.engine,
             is_written: false,
             missed: None,
             retained: None,
-            room: None,
-            pace: None,
-            tips: None,
+            budget: None,
+            work_budget: None,
+            entries: None,
         }
     }
 
-    /// Sets a key; returns its former tip.
+    /// Sets a key; returns its previous index entry.
     pub(crate) fn set(
         &mut self,
         key: &[u8],
         value: &[u8],
         lease: impl FnOnce(i64) -> i64,
-    ) -> Option<Tip> {
+    ) -> Option<IndexEntry> {
         let mod_revision = self.revision + 1;
         let mut written = None;
         let (scratch, batch, changes) = (&mut *self.scratch, &mut *self.batch, &mut self.changes);
-        let former = self.twin.update(key, |former| {
-            let former = former.map(Tip::tags);
-            let (create_revision, version) = former.map_or((mod_revision, 1), |tags| {
-                (tags.create_revision, tags.version + 1)
+        let prev = self.indexes.update(key, |prev| {
+            let prev = prev.map(IndexEntry::meta);
+            let (create_revision, version) = prev.map_or((mod_revision, 1), |meta| {
+                (meta.create_revision, meta.version + 1)
             });
-            let lease = lease(former.map_or(0, |tags| tags.lease));
+            let lease = lease(prev.map_or(0, |meta| meta.lease));
             let fields = Fields {
                 key,
                 create_revision,
@@ -122,9 +123,9 @@ impl Writer<'_> {
                 lease,
             };
             let record = Record::encode(scratch, &fields);
-            written = Some((record.clone(), former));
+            written = Some((record.clone(), prev));
             let value_len = value.len() as u64;
-            let tags = Tags {
+            let meta = VersionMeta {
                 create_revision,
                 mod_revision,
                 version,
@@ -134,33 +135,34 @@ impl Writer<'_> {
             batch.put(
                 Family::Tip,
                 |out| out.extend_from_slice(key),
-                |out| schema::put_tip_value(out, &tags),
+                |out| schema::put_index_entry(out, &meta),
             );
-            Tip::from(record)
+            IndexEntry::from(record)
         });
-        if let Some(formers) = &mut self.formers {
-            formers.push(former.clone());
+        if let Some(undo_log) = &mut self.undo_log {
+            undo_log.push(prev.clone());
         }
-        if let Some((record, tags)) = written {
+        if let Some((record, meta)) = written {
             self.leases
-                .moved(key, tags.map_or(0, |tags| tags.lease), record.lease());
+                .move_key(key, meta.map_or(0, |meta| meta.lease), record.lease());
             let stamp = Stamp {
                 time_ms: self.time_ms,
                 author: &self.author,
             };
             put_version(batch, Op::Put, stamp, sub(changes.len()), &record);
-            let previous = tags
-                .map(|tags| Previous::new(&tags, former.as_ref().and_then(Tip::record).cloned()));
+            let previous = meta.map(|meta| {
+                Previous::new(&meta, prev.as_ref().and_then(IndexEntry::record).cloned())
+            });
             changes.push(Change {
                 record,
                 is_delete: false,
                 previous,
             });
         }
-        former
+        prev
     }
 
-    /// Carries out a request about alarms.
+    /// Applies an alarm request.
     pub(crate) fn alarm(&mut self, request: &AlarmRequest) -> AlarmResponse {
         let mut changed = Alarms::clone(self.alarms);
         let (alarms, has_changed) = changed.change(request);
@@ -178,8 +180,11 @@ impl Writer<'_> {
         }
     }
 
-    /// Carries out a change of the table of members.
-    pub(crate) fn member(&mut self, change: &MemberChange) -> Result<Answer, Refusal> {
+    /// Applies a membership change.
+    pub(crate) fn member(
+        &mut self,
+        change: &MemberChange,
+    ) -> Result<CommandResponse, RequestError> {
         let mut changed = Members::clone(self.members);
         if changed.change(change)? {
             self.batch.put(
@@ -189,19 +194,19 @@ impl Writer<'_> {
             );
             *self.members = Arc::new(changed);
         }
-        Ok(Answer::Members(self.members.list()))
+        Ok(CommandResponse::Members(self.members.list()))
     }
 
-    /// Raises the cluster's level to that of an entry, if it is higher.
-    pub(crate) fn rise(&mut self, level: u32) {
-        if self.level < feature_level::USERS
-            && level >= feature_level::USERS
-            && let Some(switch) = self.auth.switch()
+    /// Raises the cluster's feature level to that of an entry, if it is higher.
+    pub(crate) fn raise_feature_level(&mut self, feature_level: u32) {
+        if self.feature_level < feature_level::USERS
+            && feature_level >= feature_level::USERS
+            && let Some(enabled_item) = self.auth.enabled_item()
         {
-            // It was read as off, but may be stored as on.
-            self.put_auth_item(&switch);
+            // The flag was loaded as disabled, but may be stored as enabled.
+            self.put_auth_item(&enabled_item);
         }
-        self.level = self.level.max(level);
+        self.feature_level = self.feature_level.max(feature_level);
     }
 
     fn put_auth_item(&mut self, item: &AuthItem) {
@@ -212,8 +217,11 @@ impl Writer<'_> {
         );
     }
 
-    /// Carries out a change of users and roles.
-    pub(crate) fn auth_change(&mut self, change: &AuthChange) -> Result<Answer, Refusal> {
+    /// Applies a change of users and roles.
+    pub(crate) fn auth_change(
+        &mut self,
+        change: &AuthChange,
+    ) -> Result<CommandResponse, RequestError> {
         let mut changed = Auth::clone(self.auth);
         let edits = changed.change(change)?;
         for edit in &edits {
@@ -226,86 +234,90 @@ impl Writer<'_> {
         }
         if !edits.is_empty() {
             *self.auth = Arc::new(changed);
-            self.login_changes.extend(match change {
-                AuthChange::Disable(_) => Some(LoginChange::AllEnded),
-                AuthChange::DeleteUser(request) => Some(LoginChange::Ended {
+            self.token_changes.extend(match change {
+                AuthChange::Disable(_) => Some(TokenChange::AllRevoked),
+                AuthChange::DeleteUser(request) => Some(TokenChange::Revoked {
                     user: request.name.clone(),
                 }),
-                AuthChange::ChangePassword(user) => Some(LoginChange::Ended {
+                AuthChange::ChangePassword(user) => Some(TokenChange::Revoked {
                     user: String::from_utf8_lossy(&user.name).into_owned(),
                 }),
                 _ => None,
             });
         }
-        Ok(Answer::Auth(self.header()))
+        Ok(CommandResponse::Auth(self.header()))
     }
 
-    /// Gives a user a token, unless the password that was checked may be another one now.
-    pub(crate) fn login(&mut self, caller: Caller<'_>, login: &Login) -> Result<Answer, Refusal> {
+    /// Issues a token, unless the password may have changed since it was verified.
+    pub(crate) fn login(
+        &mut self,
+        caller: Caller<'_>,
+        login: &Login,
+    ) -> Result<CommandResponse, RequestError> {
         if !self.auth.is_enabled() {
-            return Err(Denial::NotEnabled.into());
+            return Err(AuthError::NotEnabled.into());
         }
         let Caller::Client { user, revision } = caller else {
-            return Err(Denial::WrongPassword.into());
+            return Err(AuthError::AuthFailed.into());
         };
         if revision != self.auth.revision() {
-            return Err(Denial::OldRevision.into());
+            return Err(AuthError::OldRevision.into());
         }
         let known = self.auth.user(user);
         if known.is_none_or(has_no_password) {
-            return Err(Denial::WrongPassword.into());
+            return Err(AuthError::AuthFailed.into());
         }
-        self.login_changes.push(LoginChange::Began {
+        self.token_changes.push(TokenChange::Issued {
             user: user.to_owned(),
             token: Bytes::copy_from_slice(&login.token),
         });
-        Ok(Answer::Auth(self.header()))
+        Ok(CommandResponse::Auth(self.header()))
     }
 
-    /// Deletes a key; returns its former tip.
-    pub(crate) fn delete(&mut self, key: &[u8]) -> Option<Tip> {
-        let former = self.twin.remove(key)?;
-        if let Some(formers) = &mut self.formers {
-            formers.push(Some(former.clone()));
+    /// Deletes a key; returns its previous index entry.
+    pub(crate) fn delete(&mut self, key: &[u8]) -> Option<IndexEntry> {
+        let prev = self.indexes.remove(key)?;
+        if let Some(undo_log) = &mut self.undo_log {
+            undo_log.push(Some(prev.clone()));
         }
         let record = Record::tombstone(self.scratch, key, self.revision + 1);
         self.batch
             .delete(Family::Tip, |out| out.extend_from_slice(key));
-        self.leases.moved(key, former.tags().lease, 0);
+        self.leases.move_key(key, prev.meta().lease, 0);
         let sub = sub(self.changes.len());
         let stamp = Stamp {
             time_ms: self.time_ms,
             author: &self.author,
         };
         put_version(self.batch, Op::Delete, stamp, sub, &record);
-        let previous = Some(Previous::new(&former.tags(), former.record().cloned()));
+        let previous = Some(Previous::new(&prev.meta(), prev.record().cloned()));
         self.changes.push(Change {
             record,
             is_delete: true,
             previous,
         });
-        Some(former)
+        Some(prev)
     }
 
-    /// Takes back all changes of the current command, for which [`Writer::formers`] were kept. `end` is where the batch
-    /// ended before the command.
-    pub(crate) fn take_back(&mut self, end: (usize, usize)) {
-        let formers = self.formers.take().unwrap_or_default();
+    /// Rolls back the current command using [`Writer::undo_log`]. `savepoint` is the batch savepoint from before the
+    /// command.
+    pub(crate) fn roll_back(&mut self, savepoint: (usize, usize)) {
+        let undo_log = self.undo_log.take().unwrap_or_default();
         let changes = std::mem::take(&mut self.changes);
-        for (change, former) in changes.iter().zip(formers).rev() {
+        for (change, prev) in changes.iter().zip(undo_log).rev() {
             let lease = if change.is_delete {
                 0
             } else {
                 change.record.lease()
             };
-            let before = former.as_ref().map_or(0, |tip| tip.tags().lease);
-            self.leases.moved(change.record.key(), lease, before);
-            match former {
-                Some(tip) => self.twin.insert(tip),
-                None => drop(self.twin.remove(change.record.key())),
+            let before = prev.as_ref().map_or(0, |entry| entry.meta().lease);
+            self.leases.move_key(change.record.key(), lease, before);
+            match prev {
+                Some(entry) => self.indexes.insert(entry),
+                None => drop(self.indexes.remove(change.record.key())),
             }
         }
-        self.batch.cut(end);
+        self.batch.rollback_to(savepoint);
     }
 
     /// Completes a transaction, which may have written a key more than once: each superseded version gets a `kv` key of
@@ -319,10 +331,11 @@ impl Writer<'_> {
             author: &self.author,
         };
         let (batch, changes) = (&mut *self.batch, &mut self.changes);
-        let mut places: Vec<usize> = (0..changes.len()).collect();
-        let key = |place: usize| changes[place].record.key();
-        places.sort_unstable_by(|&left, &right| key(left).cmp(key(right)).then(left.cmp(&right)));
-        let writes: Vec<_> = places
+        let mut positions: Vec<usize> = (0..changes.len()).collect();
+        let key = |pos: usize| changes[pos].record.key();
+        positions
+            .sort_unstable_by(|&left, &right| key(left).cmp(key(right)).then(left.cmp(&right)));
+        let writes: Vec<_> = positions
             .chunk_by(|&left, &right| key(left) == key(right))
             .filter(|writes| writes.len() > 1)
             .collect();
@@ -356,7 +369,7 @@ fn creates(change: &Change) -> bool {
     !change.is_delete && record.create_revision() == record.mod_revision()
 }
 
-/// A header that says only the revision; the server fills in the rest.
+/// Returns a header with only the revision; the server fills in the rest.
 pub(crate) fn header(revision: i64) -> Option<ResponseHeader> {
     Some(ResponseHeader {
         revision,
@@ -364,13 +377,13 @@ pub(crate) fn header(revision: i64) -> Option<ResponseHeader> {
     })
 }
 
-/// The sub-revision of the change at a place of its command.
-fn sub(place: usize) -> u32 {
-    u32::try_from(place).expect("a request of bounded size does not make 2^32 changes")
+/// Converts the index of a change within its command to a sub-revision.
+fn sub(pos: usize) -> u32 {
+    u32::try_from(pos).expect("a request of bounded size does not make 2^32 changes")
 }
 
-fn put_superseded(batch: &mut Batch, stamp: Stamp<'_>, place: usize, change: &Change) {
-    let (record, sub) = (&change.record, sub(place));
+fn put_superseded(batch: &mut Batch, stamp: Stamp<'_>, pos: usize, change: &Change) {
+    let (record, sub) = (&change.record, sub(pos));
     let op = if change.is_delete {
         Op::Delete
     } else {

@@ -1,15 +1,14 @@
-//! Family `meta`: items as etcd keeps them in its buckets. These are leases, users, roles, and what means nothing here.
+//! Column family `meta`: items in the format of etcd's buckets, such as leases, users and roles.
 
 use holdfast_proto::command::Lease;
 use holdfast_proto::etcd::authpb::{Role, User};
 use prost::Message as _;
 
-use crate::lease::Term;
 use crate::types::error::StoreError;
+use crate::types::lease_ttl::LeaseTtl;
 
-/// `meta`: prefix of the names of items that are kept from a bucket of an etcd snapshot. The item's own key follows;
-/// the value is unchanged.
-pub(crate) fn kept_prefix(bucket: &str) -> Vec<u8> {
+/// Returns the `meta` key prefix for items of an etcd bucket. The item's own key follows; the value is unchanged.
+pub(crate) fn bucket_prefix(bucket: &str) -> Vec<u8> {
     [b"etcd/", bucket.as_bytes(), b"/"].concat()
 }
 
@@ -19,10 +18,10 @@ pub(crate) fn put_lease_key(out: &mut Vec<u8>, id: i64) {
     out.extend_from_slice(&id.to_be_bytes());
 }
 
-/// Prefix of the names of leases: [`kept_prefix`] of `lease`.
+/// The key prefix of leases: [`bucket_prefix`] of `lease`.
 const LEASE_PREFIX: &[u8] = b"etcd/lease/";
 
-/// The bounds of all leases: from the first key on, and below the second.
+/// Returns the half-open key range of all leases.
 pub(crate) fn lease_bounds() -> (Vec<u8>, Vec<u8>) {
     let mut end = LEASE_PREFIX.to_vec();
     if let Some(last) = end.last_mut() {
@@ -32,39 +31,39 @@ pub(crate) fn lease_bounds() -> (Vec<u8>, Vec<u8>) {
 }
 
 /// Appends the `meta` value of a lease, in etcd's form.
-pub(crate) fn put_lease(out: &mut Vec<u8>, id: i64, term: Term) {
+pub(crate) fn put_lease(out: &mut Vec<u8>, id: i64, lease_ttl: LeaseTtl) {
     let lease = Lease {
         id,
-        ttl: term.ttl,
-        remaining_ttl: term.remaining,
-        generation: term.generation,
+        ttl: lease_ttl.ttl,
+        remaining_ttl: lease_ttl.remaining,
+        generation: lease_ttl.generation,
     };
     out.extend_from_slice(&lease.encode_to_vec());
 }
 
 /// Reads a lease.
-pub(crate) fn lease(key: &[u8], stored: &[u8]) -> Result<(i64, Term), StoreError> {
-    let damaged = || StoreError::damaged("a lease in family meta cannot be read");
+pub(crate) fn lease(key: &[u8], stored: &[u8]) -> Result<(i64, LeaseTtl), StoreError> {
+    let corrupt = || StoreError::corrupt("a lease in column family meta cannot be read");
     let id = key
         .strip_prefix(LEASE_PREFIX)
         .and_then(|id| id.try_into().ok());
-    let id = i64::from_be_bytes(id.ok_or_else(damaged)?);
-    let lease = Lease::decode(stored).map_err(|_| damaged())?;
+    let id = i64::from_be_bytes(id.ok_or_else(corrupt)?);
+    let lease = Lease::decode(stored).map_err(|_| corrupt())?;
     if lease.id != id || lease.ttl < 0 || lease.remaining_ttl < 0 {
-        return Err(damaged());
+        return Err(corrupt());
     }
-    let term = Term {
+    let lease_ttl = LeaseTtl {
         ttl: lease.ttl,
         remaining: lease.remaining_ttl,
         generation: lease.generation,
     };
-    Ok((id, term))
+    Ok((id, lease_ttl))
 }
 
-/// An item of etcd's buckets `auth`, `authUsers` and `authRoles`. In `meta` it has etcd's name and etcd's value.
+/// An item of etcd's buckets `auth`, `authUsers` and `authRoles`, stored in `meta` with etcd's key and value.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum AuthItem {
-    /// Whether rights are enforced.
+    /// Whether authentication is enabled.
     Enabled(bool),
     /// Counts the changes of users and roles.
     Revision(u64),
@@ -96,18 +95,18 @@ impl AuthItem {
 /// Appends the `meta` key of an item.
 pub(crate) fn put_auth_key(out: &mut Vec<u8>, item: &AuthItem) {
     let (bucket, key) = item.name();
-    out.extend_from_slice(&kept_prefix(bucket));
+    out.extend_from_slice(&bucket_prefix(bucket));
     out.extend_from_slice(key);
 }
 
-/// The bounds of all users, roles and the rest of the auth data: from the first key on, and below the second.
+/// Returns the half-open key range of all auth data.
 pub(crate) fn auth_bounds() -> (Vec<u8>, Vec<u8>) {
     (b"etcd/auth".to_vec(), b"etcd/auti".to_vec())
 }
 
 /// Reads an item of the auth data.
 pub(crate) fn auth_item(key: &[u8], stored: &[u8]) -> Result<AuthItem, StoreError> {
-    let within = |bucket| key.strip_prefix(&*kept_prefix(bucket));
+    let within = |bucket| key.strip_prefix(&*bucket_prefix(bucket));
     let item = if let Some(name) = within("auth") {
         match (name, stored) {
             (b"authEnabled", [is_enabled]) => Some(AuthItem::Enabled(*is_enabled == 1)),
@@ -127,7 +126,7 @@ pub(crate) fn auth_item(key: &[u8], stored: &[u8]) -> Result<AuthItem, StoreErro
         None
     };
     item.ok_or_else(|| {
-        StoreError::damaged("an item of the auth data in family meta cannot be read")
+        StoreError::corrupt("an item of the auth data in column family meta cannot be read")
     })
 }
 

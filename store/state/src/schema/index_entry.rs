@@ -1,24 +1,28 @@
-//! Family `tip`: live keys, without their values.
+//! Column family `tip`: live keys, without their values.
 
-use super::varint;
 use crate::types::error::StoreError;
-use crate::types::record::{Tags, Tip};
+use crate::types::record::{IndexEntry, VersionMeta};
+use crate::types::varint;
 
 /// Appends the `tip` value of a live key.
-pub(crate) fn put_tip_value(out: &mut Vec<u8>, tags: &Tags) {
-    varint::put(out, tags.mod_revision.cast_unsigned());
-    varint::put(out, tags.create_revision.cast_unsigned());
-    varint::put(out, tags.version.cast_unsigned());
-    varint::put(out, tags.lease.cast_unsigned());
-    varint::put(out, tags.value_len);
+pub(crate) fn put_index_entry(out: &mut Vec<u8>, meta: &VersionMeta) {
+    varint::put(out, meta.mod_revision.cast_unsigned());
+    varint::put(out, meta.create_revision.cast_unsigned());
+    varint::put(out, meta.version.cast_unsigned());
+    varint::put(out, meta.lease.cast_unsigned());
+    varint::put(out, meta.value_len);
 }
 
-/// Reads an item of the `tip` family, whose key is the user key, as a tip without its value.
-pub(crate) fn tip(scratch: &mut Vec<u8>, key: &[u8], stored: &[u8]) -> Result<Tip, StoreError> {
+/// Reads an item of the `tip` family, whose key is the user key, as an index entry without its value.
+pub(crate) fn decode_index_entry(
+    scratch: &mut Vec<u8>,
+    key: &[u8],
+    stored: &[u8],
+) -> Result<IndexEntry, StoreError> {
     let mut rest = stored;
     let mut next = || varint::take(&mut rest);
-    let tags = (|| {
-        Some(Tags {
+    let meta = (|| {
+        Some(VersionMeta {
             mod_revision: next()?.cast_signed(),
             create_revision: next()?.cast_signed(),
             version: next()?.cast_signed(),
@@ -26,13 +30,13 @@ pub(crate) fn tip(scratch: &mut Vec<u8>, key: &[u8], stored: &[u8]) -> Result<Ti
             value_len: next()?,
         })
     })();
-    match tags {
-        // Lengths are added up without a check, so none may come near the limit of a number.
-        Some(tags) if rest.is_empty() && tags.value_len <= u64::from(u32::MAX) => {
-            Ok(Tip::stripped(scratch, key, &tags))
+    match meta {
+        // Lengths are summed without overflow checks, so they must stay far below the integer limit.
+        Some(meta) if rest.is_empty() && meta.value_len <= u64::from(u32::MAX) => {
+            Ok(IndexEntry::stripped(scratch, key, &meta))
         }
-        _ => Err(StoreError::damaged(
-            "an item of family tip is not five numbers of a version",
+        _ => Err(StoreError::corrupt(
+            "an item of column family tip is not five numbers of a version",
         )),
     }
 }
@@ -46,11 +50,11 @@ mod tests {
     use crate::schema::random::{random_key, random_revision};
 
     #[test]
-    fn tip_items_round_trip() {
+    fn index_entries_round_trip() {
         eprintln!("seed 24");
         let mut random = StdRng::seed_from_u64(holdfast_testkit::seed());
         for _ in 0..1000 {
-            let tags = Tags {
+            let meta = VersionMeta {
                 create_revision: random_revision(&mut random),
                 mod_revision: random_revision(&mut random),
                 version: random_revision(&mut random),
@@ -58,11 +62,11 @@ mod tests {
                 value_len: random.random_range(0..3),
             };
             let (key, mut stored) = (random_key(&mut random), Vec::new());
-            put_tip_value(&mut stored, &tags);
-            let read = tip(&mut Vec::new(), &key, &stored).unwrap();
-            assert_eq!((read.key(), read.tags()), (&*key, tags));
+            put_index_entry(&mut stored, &meta);
+            let read = decode_index_entry(&mut Vec::new(), &key, &stored).unwrap();
+            assert_eq!((read.key(), read.meta()), (&*key, meta));
             stored.push(0);
-            assert!(tip(&mut Vec::new(), &key, &stored).is_err());
+            assert!(decode_index_entry(&mut Vec::new(), &key, &stored).is_err());
         }
     }
 }

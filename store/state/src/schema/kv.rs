@@ -1,8 +1,9 @@
-//! Family `kv`: all versions of all keys.
+//! Column family `kv`: all versions of all keys.
 
-use super::{Op, varint};
+use super::Op;
 use crate::types::error::StoreError;
 use crate::types::record::Record;
+use crate::types::varint;
 
 /// Appends the `kv` key of one version of `key`.
 pub fn put_kv_key(out: &mut Vec<u8>, key: &[u8], mod_revision: i64) {
@@ -16,7 +17,7 @@ pub fn put_superseded_kv_key(out: &mut Vec<u8>, key: &[u8], mod_revision: i64, s
     out.extend_from_slice(&sub.to_be_bytes());
 }
 
-/// Appends what all `kv` keys of `key`, and no others, begin with.
+/// Appends the prefix shared by all `kv` keys of `key`, and by no others.
 pub fn put_kv_prefix(out: &mut Vec<u8>, key: &[u8]) {
     put_kv_bound(out, key);
     out.extend_from_slice(&[0, 0]);
@@ -42,7 +43,7 @@ pub fn put_kv_after(out: &mut Vec<u8>, key: &[u8]) {
 /// The parts of a `kv` key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KvKey<'a> {
-    /// The escaped user key, end included.
+    /// The escaped user key, including the terminator.
     pub escaped: &'a [u8],
     /// The revision of the version.
     pub mod_revision: i64,
@@ -52,8 +53,8 @@ pub struct KvKey<'a> {
 
 /// Splits a `kv` key.
 pub fn split_kv_key(stored: &[u8]) -> Result<KvKey<'_>, StoreError> {
-    // Try the longer form first. An escaped key has two zero bytes in a row only at its end, so a plain key never looks
-    // like a superseded one. But a superseded key may look like a plain one, because its revision may look like an end.
+    // Try the longer form first. An escaped key has two consecutive zero bytes only as its terminator, so a plain key
+    // never looks superseded. But a superseded key may look plain, because its revision may look like a terminator.
     let superseded = stored
         .split_last_chunk::<4>()
         .and_then(|(plain, sub)| Some((split_plain(plain)?, Some(u32::from_be_bytes(*sub)))));
@@ -63,8 +64,8 @@ pub fn split_kv_key(stored: &[u8]) -> Result<KvKey<'_>, StoreError> {
             mod_revision,
             superseded,
         }),
-        None => Err(StoreError::damaged(
-            "a key in family kv has no end mark or no revision",
+        None => Err(StoreError::corrupt(
+            "a key in column family kv has no terminator or no revision",
         )),
     }
 }
@@ -79,12 +80,12 @@ fn split_plain(stored: &[u8]) -> Option<(&[u8], i64)> {
 
 /// Undoes the escape of [`KvKey::escaped`].
 pub fn unescape(escaped: &[u8]) -> Result<Vec<u8>, StoreError> {
-    let damaged = || StoreError::damaged("a key in family kv is escaped wrongly");
-    let mut rest = escaped.strip_suffix(&[0, 0]).ok_or_else(damaged)?;
+    let corrupt = || StoreError::corrupt("a key in column family kv is escaped wrongly");
+    let mut rest = escaped.strip_suffix(&[0, 0]).ok_or_else(corrupt)?;
     let mut key = Vec::with_capacity(rest.len());
     while let Some(zero) = rest.iter().position(|&byte| byte == 0) {
         if rest.get(zero + 1) != Some(&0xff) {
-            return Err(damaged());
+            return Err(corrupt());
         }
         key.extend_from_slice(&rest[..=zero]);
         rest = &rest[zero + 2..];
@@ -93,14 +94,14 @@ pub fn unescape(escaped: &[u8]) -> Result<Vec<u8>, StoreError> {
     Ok(key)
 }
 
-/// In the first byte of a `kv` value: a time follows, and the name of a user follows.
-const TIMED: u8 = 2;
-const SIGNED: u8 = 4;
+/// Flags in the first byte of a `kv` value: a time follows, and a user name follows.
+const HAS_TIME: u8 = 2;
+const HAS_AUTHOR: u8 = 4;
 
-/// When a version was written, and by whom.
+/// The time and author of a write.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stamp<'a> {
-    /// In milliseconds since 1970; 0 if it is not known.
+    /// In Unix milliseconds; 0 if unknown.
     pub time_ms: u64,
     /// The name of the user; empty if it is not known.
     pub author: &'a str,
@@ -122,11 +123,11 @@ pub fn put_stamped_kv_value(
     let first = out.len();
     out.push(op as u8);
     if stamp.time_ms != 0 {
-        out[first] |= TIMED;
+        out[first] |= HAS_TIME;
         varint::put(out, stamp.time_ms);
     }
     if !stamp.author.is_empty() {
-        out[first] |= SIGNED;
+        out[first] |= HAS_AUTHOR;
         varint::put(out, stamp.author.len() as u64);
         out.extend_from_slice(stamp.author.as_bytes());
     }
@@ -134,15 +135,15 @@ pub fn put_stamped_kv_value(
     out.extend_from_slice(record.encoded());
 }
 
-/// Reads from a `kv` value what the version does to its key.
+/// Reads the operation of a `kv` value.
 pub fn kv_op(stored: &[u8]) -> Result<Op, StoreError> {
     let op = stored
         .first()
-        .and_then(|op| Op::from_byte(op & !(TIMED | SIGNED)));
-    op.ok_or_else(|| StoreError::damaged("a version in family kv has an unknown type"))
+        .and_then(|op| Op::from_byte(op & !(HAS_TIME | HAS_AUTHOR)));
+    op.ok_or_else(|| StoreError::corrupt("a version in column family kv has an unknown type"))
 }
 
-/// Takes the first byte of a `kv` value, and the time and the author behind it.
+/// Takes the first byte of a `kv` value, and the time and the author after it.
 fn take_stamp<'a>(rest: &mut &'a [u8]) -> Option<(u64, &'a [u8])> {
     let op = *rest.split_off_first()?;
     let mut number = |flag: u8| {
@@ -152,11 +153,11 @@ fn take_stamp<'a>(rest: &mut &'a [u8]) -> Option<(u64, &'a [u8])> {
             varint::take(rest)
         }
     };
-    let (time_ms, length) = (number(TIMED)?, number(SIGNED)?);
+    let (time_ms, length) = (number(HAS_TIME)?, number(HAS_AUTHOR)?);
     Some((time_ms, rest.split_off(..usize::try_from(length).ok()?)?))
 }
 
-/// The stamp of a version, by its `kv` value.
+/// Reads the stamp of a `kv` value.
 pub fn kv_stamp(stored: &[u8]) -> Result<Stamp<'_>, StoreError> {
     let stamp = take_stamp(&mut &*stored).and_then(|(time_ms, author)| {
         Some(Stamp {
@@ -165,7 +166,9 @@ pub fn kv_stamp(stored: &[u8]) -> Result<Stamp<'_>, StoreError> {
         })
     });
     stamp.ok_or_else(|| {
-        StoreError::damaged("a version in family kv has no time or no author where one should be")
+        StoreError::corrupt(
+            "a version in column family kv has no time or no author where one should be",
+        )
     })
 }
 
@@ -175,14 +178,14 @@ pub fn kv_value(stored: &[u8]) -> Result<(Op, u32, Record), StoreError> {
     Ok((op, sub, Record::from_encoded(encoded)?))
 }
 
-/// What a `kv` value is made of; the record stays encoded, and unread.
+/// Splits a `kv` value without decoding the record.
 pub fn kv_parts(stored: &[u8]) -> Result<(Op, u32, &[u8]), StoreError> {
     let op = kv_op(stored)?;
     let mut rest = stored;
     let sub = take_stamp(&mut rest).and_then(|_| varint::take(&mut rest));
     let sub = sub.and_then(|sub| u32::try_from(sub).ok());
-    let sub =
-        sub.ok_or_else(|| StoreError::damaged("a version in family kv has no sub-revision"))?;
+    let sub = sub
+        .ok_or_else(|| StoreError::corrupt("a version in column family kv has no sub-revision"))?;
     Ok((op, sub, rest))
 }
 
@@ -193,7 +196,7 @@ pub(crate) fn encoded_key_field(encoded: &[u8]) -> Result<&[u8], StoreError> {
         let head = encoded.len() - rest.len();
         encoded.get(..head.checked_add(usize::try_from(len).ok()?)?)
     });
-    field.ok_or_else(|| StoreError::damaged("a stored version is not an encoded key-value pair"))
+    field.ok_or_else(|| StoreError::corrupt("a stored version is not an encoded key-value pair"))
 }
 
 #[cfg(test)]

@@ -1,39 +1,38 @@
-//! Family `meta`: what a database says of itself, such as the state that it holds. For etcd's items, see `buckets`.
+//! Column family `meta`: database metadata, such as the applied state. For etcd's items, see `buckets`.
 
 use holdfast_proto::command::MemberTable;
 use prost::Message as _;
 
-use super::varint;
 use crate::cluster::alarms::Alarms;
 use crate::cluster::members::Members;
-use crate::cluster::term_history::Terms;
-use crate::snapshot::{SnapshotName, StoredMembership};
+use crate::cluster::term_history::TermHistory;
 use crate::types::entry::{LogId, Membership};
 use crate::types::error::StoreError;
-use crate::types::feature_level;
+use crate::types::snapshot_meta::{SnapshotMeta, StoredMembership};
+use crate::types::{feature_level, varint};
 
-/// `meta`: the cluster's level as of the state, as a varint. It stands under the name, and for [`feature_level::OLDEST`] as the
-/// number, that versions from before levels know: they refuse every other number.
+/// `meta`: the cluster's feature level, as a varint. It uses the key, and for [`feature_level::OLDEST`] the value, that
+/// versions without feature levels expect; they reject any other value.
 pub const META_FORMAT: &[u8] = b"format";
-/// What stands for [`feature_level::OLDEST`].
+/// The stored value of [`feature_level::OLDEST`].
 const OLDEST_FORMAT: u64 = 1;
-/// `meta`: an encoded [`SnapshotName`], written with every batch; one value, so that it is read as one.
+/// `meta`: an encoded [`SnapshotMeta`], written with every batch. A single value, so that reads are atomic.
 pub const META_STATE: &[u8] = b"state";
-/// `meta`: how far the sweep of compacted revisions has come, as varints: the revision that `log` begins with, then
-/// revision and sub-revision of the first change that is not swept. Differs between members.
-pub const META_SWEPT: &[u8] = b"swept";
-/// `meta`: the alarms that are on, as varints: type and member of each. Absent before the first.
+/// `meta`: the GC position, as varints: the first revision in `log`, then the revision and sub-revision of the first
+/// uncollected change. Differs between members.
+pub const META_GC_POSITION: &[u8] = b"swept";
+/// `meta`: the alarms that are active, as varints: type and member of each. Absent before the first.
 pub const META_ALARMS: &[u8] = b"alarms";
-/// `meta`: the members that the cluster should have, as an encoded [`MemberTable`]. Absent before the first.
+/// `meta`: the desired members, as an encoded [`MemberTable`]. Absent before the first.
 pub const META_MEMBERS: &[u8] = b"members";
-/// `meta`: set if this member took its state over from another one: term and index of the last entry applied in that
-/// state, as varints. Differs between members.
+/// `meta`: set if this member installed a snapshot: the term and index of its last applied entry, as varints. Differs
+/// between members.
 pub const META_INSTALLED: &[u8] = b"installed";
 /// `meta`: term and index of the first applied entry of each term, as varints. Absent before the first.
 pub const META_TERMS: &[u8] = b"terms";
 
 /// Appends the value of [`META_FORMAT`].
-pub fn put_level(out: &mut Vec<u8>, level: u32) {
+pub fn put_feature_level(out: &mut Vec<u8>, level: u32) {
     let is_oldest = level <= feature_level::OLDEST;
     varint::put(
         out,
@@ -46,13 +45,15 @@ pub fn put_level(out: &mut Vec<u8>, level: u32) {
 }
 
 /// Reads [`META_FORMAT`].
-pub fn stored_level(stored: &[u8]) -> Result<u32, StoreError> {
+pub fn stored_feature_level(stored: &[u8]) -> Result<u32, StoreError> {
     let mut rest = stored;
     varint::take(&mut rest)
         .filter(|_| rest.is_empty())
         .and_then(|found| u32::try_from(found).ok())
         .map(|found| found.max(feature_level::OLDEST))
-        .ok_or_else(|| StoreError::damaged("the level in family meta is not a number"))
+        .ok_or_else(|| {
+            StoreError::corrupt("the feature level in column family meta is not a number")
+        })
 }
 
 /// Appends the value of [`META_STATE`]; `membership` is [`Membership::encode`]d, since it rarely changes.
@@ -75,37 +76,37 @@ pub(crate) fn put_state(
     }
 }
 
-/// Appends a name as [`META_STATE`] has it.
-pub(crate) fn put_name(out: &mut Vec<u8>, name: &SnapshotName) {
-    let membership = name.membership.membership.encode();
+/// Appends snapshot metadata in the format of [`META_STATE`].
+pub(crate) fn put_snapshot_meta(out: &mut Vec<u8>, meta: &SnapshotMeta) {
+    let membership = meta.membership.membership.encode();
     put_state(
         out,
-        name.applied,
-        (name.membership.log_id, &membership),
-        name.revision,
-        name.compact_revision,
-        name.retained_revision,
+        meta.applied,
+        (meta.membership.log_id, &membership),
+        meta.revision,
+        meta.compact_revision,
+        meta.retained_revision,
     );
 }
 
 /// Reads [`META_STATE`].
-pub fn state(stored: &[u8]) -> Result<SnapshotName, StoreError> {
+pub fn state(stored: &[u8]) -> Result<SnapshotMeta, StoreError> {
     let mut rest = stored;
     parse_state(&mut rest)
-        .filter(|name| rest.is_empty() && is_possible(name))
-        .ok_or_else(|| StoreError::damaged("the state in family meta cannot be read"))
+        .filter(|meta| rest.is_empty() && is_valid(meta))
+        .ok_or_else(|| StoreError::corrupt("the state in column family meta cannot be read"))
 }
 
-/// Whether a state is plausible. Other code relies on it, such as on every revision having a successor.
-fn is_possible(name: &SnapshotName) -> bool {
-    let revisions = -1..=name.revision;
-    (1..i64::MAX).contains(&name.revision)
-        && revisions.contains(&name.compact_revision)
-        && revisions.contains(&name.retained_revision)
-        && name.applied.index < u64::MAX
+/// Returns whether a state is plausible. Other code relies on it, such as on every revision having a successor.
+fn is_valid(meta: &SnapshotMeta) -> bool {
+    let revisions = -1..=meta.revision;
+    (1..i64::MAX).contains(&meta.revision)
+        && revisions.contains(&meta.compact_revision)
+        && revisions.contains(&meta.retained_revision)
+        && meta.applied.index < u64::MAX
 }
 
-fn parse_state(rest: &mut &[u8]) -> Option<SnapshotName> {
+fn parse_state(rest: &mut &[u8]) -> Option<SnapshotMeta> {
     let applied = take_log_id(rest)?;
     let has_membership = varint::take(rest)?;
     let membership_id = take_log_id(rest)?;
@@ -113,7 +114,7 @@ fn parse_state(rest: &mut &[u8]) -> Option<SnapshotName> {
     let (membership, tail) = rest.split_at_checked(len)?;
     *rest = tail;
     let mut revision = || varint::take(rest).map(u64::cast_signed);
-    Some(SnapshotName {
+    Some(SnapshotMeta {
         applied,
         membership: StoredMembership {
             log_id: (has_membership == 1).then_some(membership_id),
@@ -131,50 +132,52 @@ pub(crate) fn installed(stored: &[u8]) -> Result<LogId, StoreError> {
     take_log_id(&mut rest)
         .filter(|_| rest.is_empty())
         .ok_or_else(|| {
-            StoreError::damaged("the mark of an installation in family meta cannot be read")
+            StoreError::corrupt(
+                "the installed snapshot marker in column family meta cannot be read",
+            )
         })
 }
 
 /// Appends the value of [`META_TERMS`].
-pub(crate) fn put_terms(out: &mut Vec<u8>, terms: &Terms) {
-    for first in terms.firsts() {
+pub(crate) fn put_terms(out: &mut Vec<u8>, terms: &TermHistory) {
+    for first in terms.first_entries() {
         put_log_id(out, *first);
     }
 }
 
 /// Reads [`META_TERMS`].
-pub fn terms(stored: &[u8]) -> Result<Terms, StoreError> {
+pub fn terms(stored: &[u8]) -> Result<TermHistory, StoreError> {
     let mut rest = stored;
-    let mut firsts = Vec::new();
+    let mut first_entries = Vec::new();
     while let Some(first) = take_log_id(&mut rest) {
-        firsts.push(first);
+        first_entries.push(first);
     }
-    Terms::from_firsts(firsts)
+    TermHistory::from_first_entries(first_entries)
         .filter(|_| rest.is_empty())
-        .ok_or_else(|| StoreError::damaged("the terms in family meta cannot be read"))
+        .ok_or_else(|| StoreError::corrupt("the terms in column family meta cannot be read"))
 }
 
-/// Where a sweep stands.
+/// The position of garbage collection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct SweptTo {
+pub(crate) struct GcPosition {
     /// The part of `log` below this revision is gone.
     pub(crate) cleared: i64,
-    /// The first change not swept yet: its revision and sub-revision.
+    /// The revision and sub-revision of the first uncollected change.
     pub(crate) next: (i64, u32),
 }
 
-/// Appends the value of [`META_SWEPT`].
-pub(crate) fn put_swept(out: &mut Vec<u8>, swept: &SweptTo) {
-    varint::put(out, swept.cleared.cast_unsigned());
-    varint::put(out, swept.next.0.cast_unsigned());
-    varint::put(out, u64::from(swept.next.1));
+/// Appends the value of [`META_GC_POSITION`].
+pub(crate) fn put_gc_position(out: &mut Vec<u8>, gc_position: &GcPosition) {
+    varint::put(out, gc_position.cleared.cast_unsigned());
+    varint::put(out, gc_position.next.0.cast_unsigned());
+    varint::put(out, u64::from(gc_position.next.1));
 }
 
-/// Reads [`META_SWEPT`].
-pub(crate) fn swept(stored: &[u8]) -> Result<SweptTo, StoreError> {
+/// Reads [`META_GC_POSITION`].
+pub(crate) fn gc_position(stored: &[u8]) -> Result<GcPosition, StoreError> {
     let mut rest = stored;
     let parsed = (|| {
-        Some(SweptTo {
+        Some(GcPosition {
             cleared: varint::take(&mut rest)?.cast_signed(),
             next: (
                 varint::take(&mut rest)?.cast_signed(),
@@ -182,9 +185,9 @@ pub(crate) fn swept(stored: &[u8]) -> Result<SweptTo, StoreError> {
             ),
         })
     })();
-    parsed.filter(|_| rest.is_empty()).ok_or_else(|| {
-        StoreError::damaged("the position of the sweep in family meta cannot be read")
-    })
+    parsed
+        .filter(|_| rest.is_empty())
+        .ok_or_else(|| StoreError::corrupt("the GC position in column family meta cannot be read"))
 }
 
 /// Appends the value of [`META_ALARMS`].
@@ -211,8 +214,8 @@ pub fn alarms(stored: &[u8]) -> Result<Alarms, StoreError> {
     let mut again = Vec::with_capacity(stored.len());
     put_alarms(&mut again, &alarms);
     if again != stored {
-        return Err(StoreError::damaged(
-            "the alarms in family meta cannot be read",
+        return Err(StoreError::corrupt(
+            "the alarms in column family meta cannot be read",
         ));
     }
     Ok(alarms)
@@ -227,10 +230,10 @@ pub(crate) fn put_members(out: &mut Vec<u8>, members: &Members) {
 pub fn members(stored: &[u8]) -> Result<Members, StoreError> {
     let members = MemberTable::decode(stored).ok().and_then(|table| {
         let members = Members::from_table(table)?;
-        // A table has one encoding. What a newer version added is refused: the next change would lose it.
+        // A table has one encoding. Fields that a newer version added are rejected: the next change would lose them.
         (members.to_table().encode_to_vec() == stored).then_some(members)
     });
-    members.ok_or_else(|| StoreError::damaged("the members in family meta cannot be read"))
+    members.ok_or_else(|| StoreError::corrupt("the members in column family meta cannot be read"))
 }
 
 pub(crate) fn put_log_id(out: &mut Vec<u8>, id: LogId) {
@@ -258,7 +261,7 @@ mod tests {
             members: [1, 2, 3, 4].into(),
         };
         for log_id in [None, Some(LogId { term: 1, index: 0 })] {
-            let name = SnapshotName {
+            let meta = SnapshotMeta {
                 applied: LogId {
                     term: 3,
                     index: 1 << 40,
@@ -274,13 +277,13 @@ mod tests {
             let mut stored = Vec::new();
             put_state(
                 &mut stored,
-                name.applied,
+                meta.applied,
                 (log_id, &membership.encode()),
-                name.revision,
+                meta.revision,
                 -1,
                 -1,
             );
-            assert_eq!(state(&stored).unwrap(), name);
+            assert_eq!(state(&stored).unwrap(), meta);
             assert!(state(&stored[..stored.len() - 1]).is_err());
         }
     }
@@ -294,15 +297,15 @@ mod tests {
             (300, 300),
         ] {
             let (mut stored, mut expected) = (Vec::new(), Vec::new());
-            put_level(&mut stored, known);
+            put_feature_level(&mut stored, known);
             varint::put(&mut expected, number);
             assert_eq!(stored, expected);
             assert_eq!(
-                stored_level(&stored).unwrap(),
+                stored_feature_level(&stored).unwrap(),
                 known.max(feature_level::OLDEST)
             );
         }
-        assert!(stored_level(&[]).is_err() && stored_level(&[1, 1]).is_err());
+        assert!(stored_feature_level(&[]).is_err() && stored_feature_level(&[1, 1]).is_err());
     }
 
     #[test]
@@ -356,16 +359,16 @@ mod tests {
     }
 
     #[test]
-    fn the_position_of_the_sweep_round_trips() {
-        let position = SweptTo {
+    fn the_position_of_gc_round_trips() {
+        let position = GcPosition {
             cleared: 7,
             next: (1 << 40, u32::MAX),
         };
         let mut stored = Vec::new();
-        put_swept(&mut stored, &position);
-        assert_eq!(swept(&stored).unwrap(), position);
-        assert!(swept(&stored[..stored.len() - 1]).is_err());
+        put_gc_position(&mut stored, &position);
+        assert_eq!(gc_position(&stored).unwrap(), position);
+        assert!(gc_position(&stored[..stored.len() - 1]).is_err());
         stored.push(0);
-        assert!(swept(&stored).is_err());
+        assert!(gc_position(&stored).is_err());
     }
 }

@@ -1,4 +1,4 @@
-//! Every column family, key form and stored value. Nothing outside this module builds or reads one.
+//! Every column family, key format and stored value. Nothing outside this module encodes or decodes one.
 //!
 //! | family | key | value |
 //! | --- | --- | --- |
@@ -6,52 +6,68 @@
 //! | `kv`, superseded | a key as above, sub-revision (4 bytes BE) | as above |
 //! | `tip` | user key | varints: mod, create, version, lease, value length |
 //! | `log` | revision (8 bytes BE), sub-revision (4 bytes BE) | op (1 byte), user key |
-//! | `meta` | a name | see [`META_FORMAT`], [`META_STATE`], [`META_SWEPT`], [`META_ALARMS`], [`META_MEMBERS`], [`META_INSTALLED`], [`META_TERMS`], `put_lease_key`, `AuthItem` and `kept_prefix` |
+//! | `meta` | a name | see [`META_FORMAT`], [`META_STATE`], [`META_GC_POSITION`], [`META_ALARMS`], [`META_MEMBERS`], [`META_INSTALLED`], [`META_TERMS`], `put_lease_key`, `AuthItem` and `bucket_prefix` |
 //!
-//! - `kv` holds each version once, newest first within a key. The escape (0x00 becomes 0x00 0xFF, the end is
-//!   0x00 0x00) keeps keys in byte order although revisions follow them.
-//! - A transaction may write a key more than once, in one revision. The last of these versions has the plain `kv`
-//!   key; the superseded ones stand right behind it. No read at any revision shows them, only the history does.
-//! - `tip` holds live keys only; it is what the index is rebuilt from.
-//! - `log` gives the changes of a revision in their order.
-//! - The sub-revision of a version is kept beside it because hashes and exports need it.
+//! - `kv` holds each version once, latest first within a key. Escaping (0x00 becomes 0x00 0xFF, the terminator is 0x00
+//!   0x00) keeps keys in byte order although revisions follow them.
+//! - A transaction may write a key more than once in one revision. The last of these versions has the plain `kv` key;
+//!   the superseded ones directly follow it. They are visible only in the history, never to a range.
+//! - `tip` holds the metadata of the latest version of each live key; the index is rebuilt from it.
+//! - `log` lists the changes of each revision in order.
+//! - The sub-revision is stored with each version because hashes and exports need it.
 //!
-//! Each family has its file, and `meta` has two: `meta` is what a database says of itself, `buckets` what it keeps as
-//! etcd does. `varint`: how numbers are written.
+//! Each column family has one file, except that `meta` has two: `meta` for our own metadata and `buckets` for items in
+//! etcd's format.
 
 mod buckets;
+mod changelog;
 mod index_entry;
 mod kv;
 mod meta;
 #[cfg(test)]
 mod random;
-pub(crate) mod varint;
-mod wal;
+pub(crate) mod retention;
 
 pub(crate) use buckets::{
-    AuthItem, auth_bounds, auth_item, kept_prefix, lease, lease_bounds, put_auth_key, put_lease,
+    AuthItem, auth_bounds, auth_item, bucket_prefix, lease, lease_bounds, put_auth_key, put_lease,
     put_lease_key,
 };
-pub(crate) use index_entry::{put_tip_value, tip};
+pub use changelog::{log_bound, log_key, log_value, put_log_key, put_log_value};
+pub(crate) use index_entry::{decode_index_entry, put_index_entry};
 pub(crate) use kv::encoded_key_field;
 pub use kv::{
     KvKey, Stamp, kv_op, kv_parts, kv_stamp, kv_value, put_kv_after, put_kv_bound, put_kv_key,
     put_kv_prefix, put_kv_value, put_stamped_kv_value, put_superseded_kv_key, split_kv_key,
     unescape,
 };
-pub use meta::{
-    META_ALARMS, META_FORMAT, META_INSTALLED, META_MEMBERS, META_STATE, META_SWEPT, META_TERMS,
-    alarms, members, put_level, state, stored_level, terms,
-};
 pub(crate) use meta::{
-    SweptTo, installed, put_alarms, put_log_id, put_members, put_name, put_state, put_swept,
-    put_terms, swept,
+    GcPosition, gc_position, installed, put_alarms, put_gc_position, put_log_id, put_members,
+    put_snapshot_meta, put_state, put_terms,
 };
-pub use wal::{log_bound, log_key, log_value, put_log_key, put_log_value};
+pub use meta::{
+    META_ALARMS, META_FORMAT, META_GC_POSITION, META_INSTALLED, META_MEMBERS, META_STATE,
+    META_TERMS, alarms, members, put_feature_level, state, stored_feature_level, terms,
+};
 
-use crate::engine::Family;
+/// The column families. The module documentation describes their contents.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Family {
+    /// All versions of all keys.
+    Kv,
+    /// The metadata of the latest version of each live key: the persistent form of the index.
+    Tip,
+    /// Changes by revision.
+    Log,
+    /// Metadata of the database.
+    Meta,
+}
 
-/// A family's name in the engine.
+impl Family {
+    /// All column families, in discriminant order.
+    pub const ALL: [Self; 4] = [Self::Kv, Self::Tip, Self::Log, Self::Meta];
+}
+
+/// Returns the name of a column family in the engine.
 pub const fn name(family: Family) -> &'static str {
     match family {
         Family::Kv => "kv",
@@ -61,7 +77,7 @@ pub const fn name(family: Family) -> &'static str {
     }
 }
 
-/// What a version does to its key; the number is stored.
+/// The operation of a version; the discriminant is stored on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Op {
     /// Sets a value.

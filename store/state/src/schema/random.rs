@@ -1,4 +1,4 @@
-//! Random keys and revisions for the tests of the families.
+//! Random keys and revisions for the tests of the column families.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 use rand::Rng;

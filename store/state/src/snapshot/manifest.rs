@@ -1,64 +1,26 @@
-//! What a snapshot consists of, as its sender describes it before it sends the first byte.
+//! The wire format and validation of the manifest that precedes the files of a snapshot.
 
 use std::collections::BTreeSet;
 
-use super::SnapshotName;
 use super::receiver::ReceiveError;
+use crate::engine::checkpoint::{FileEntry, IMAGE, Kind, Manifest};
 use crate::schema;
-use crate::schema::varint;
+use crate::types::varint;
 
-/// The form in which manifests are encoded.
+/// The version of the encoding.
 const FORMAT: u64 = 1;
-/// The most files of one snapshot. Most files of RocksDB have 64 MiB: this is 6 TiB and more.
+/// The maximum number of files in a snapshot. At RocksDB's usual 64 MiB per file, this is over 6 TiB.
 pub const MAX_FILES: usize = 100_000;
-/// The most bytes of a file's name.
-const MAX_NAME: usize = 64;
-/// The most bytes of an encoded manifest: every file with the longest name, and room for a membership.
-pub const MAX_ENCODED: usize = MAX_FILES * (MAX_NAME + 12) + (1 << 20);
+/// The maximum length of a file name.
+const MAX_NAME_LEN: usize = 64;
+/// The maximum size of an encoded manifest: every file with the longest name, plus space for a membership.
+pub const MAX_MANIFEST_BYTES: usize = MAX_FILES * (MAX_NAME_LEN + 12) + (1 << 20);
 
 /// A file that every database has.
-const PROOF: &str = "CURRENT";
-/// The one file of an image.
-pub(super) const IMAGE: &str = "image";
-
-/// What the files are.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    /// The files of a RocksDB database.
-    Database,
-    /// All items of an engine that keeps no files.
-    Image,
-}
-
-/// One file.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FileEntry {
-    /// Its name, without a folder.
-    pub name: String,
-    /// Its length in bytes.
-    pub size: u64,
-}
-
-/// A snapshot's state and files. They are numbered as they stand here, and sent in this order.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Manifest {
-    /// What the files are.
-    pub kind: Kind,
-    /// Which state the files hold.
-    pub name: SnapshotName,
-    /// The files.
-    pub files: Vec<FileEntry>,
-}
+const CURRENT_FILE: &str = "CURRENT";
 
 impl Manifest {
-    /// Bytes of all files.
-    pub fn size(&self) -> u64 {
-        // Real sizes never overflow; a sender that claims more is refused for lack of space.
-        let sizes = self.files.iter().map(|file| file.size);
-        sizes.fold(0, u64::saturating_add)
-    }
-
-    /// The form that goes over the wire. Its length is at most [`MAX_ENCODED`] if the manifest is valid.
+    /// Encodes the manifest for the wire. The result is at most [`MAX_MANIFEST_BYTES`] bytes if the manifest is valid.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         varint::put(&mut out, FORMAT);
@@ -69,9 +31,9 @@ impl Manifest {
                 Kind::Image => 1,
             },
         );
-        let mut name = Vec::new();
-        schema::put_name(&mut name, &self.name);
-        put_bytes(&mut out, &name);
+        let mut meta = Vec::new();
+        schema::put_snapshot_meta(&mut meta, &self.meta);
+        put_bytes(&mut out, &meta);
         varint::put(&mut out, self.files.len() as u64);
         for FileEntry { name, size } in &self.files {
             put_bytes(&mut out, name.as_bytes());
@@ -80,9 +42,9 @@ impl Manifest {
         out
     }
 
-    /// Reads a manifest that a peer sent, and refuses an impossible one.
+    /// Decodes and validates a manifest from a peer.
     pub fn decode(encoded: &[u8]) -> Result<Self, ReceiveError> {
-        if encoded.len() > MAX_ENCODED {
+        if encoded.len() > MAX_MANIFEST_BYTES {
             return Err(invalid("it is too long"));
         }
         let mut rest = encoded;
@@ -96,7 +58,7 @@ impl Manifest {
         Ok(manifest)
     }
 
-    /// Refuses an impossible manifest: a name that a peer sends becomes the name of a file here.
+    /// Validates the manifest: file names from a peer become local file names.
     pub(super) fn check(&self) -> Result<(), ReceiveError> {
         if self.files.len() > MAX_FILES {
             return Err(invalid("there are too many files"));
@@ -110,11 +72,11 @@ impl Manifest {
                 return Err(invalid(format!("{name} is listed twice")));
             }
         }
-        let is_whole = match self.kind {
-            Kind::Database => known.contains(PROOF),
+        let is_valid = match self.kind {
+            Kind::Database => known.contains(CURRENT_FILE),
             Kind::Image => known.len() == 1 && known.contains(IMAGE),
         };
-        if !is_whole {
+        if !is_valid {
             return Err(invalid("its main file is missing"));
         }
         Ok(())
@@ -127,9 +89,9 @@ fn parse(rest: &mut &[u8]) -> Option<Manifest> {
         1 => Kind::Image,
         _ => return None,
     };
-    let name = schema::state(take_bytes(rest)?).ok()?;
+    let meta = schema::state(take_bytes(rest)?).ok()?;
     let count = usize::try_from(varint::take(rest)?).ok()?;
-    // Each file takes two bytes at least: a wrong count alone must not take memory.
+    // Each file takes at least two bytes: a bogus count must not cause a large allocation.
     if count > rest.len() / 2 {
         return None;
     }
@@ -140,13 +102,13 @@ fn parse(rest: &mut &[u8]) -> Option<Manifest> {
             size: varint::take(rest)?,
         });
     }
-    Some(Manifest { kind, name, files })
+    Some(Manifest { kind, meta, files })
 }
 
-/// Letters, digits and a few marks: no separator, no hidden file, no way up.
+/// Allows only alphanumerics, `.`, `-` and `_`: no separators, hidden files or path traversal.
 fn is_plain(name: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_');
-    (1..=MAX_NAME).contains(&name.len()) && name.bytes().all(is_plain) && !name.starts_with('.')
+    (1..=MAX_NAME_LEN).contains(&name.len()) && name.bytes().all(is_plain) && !name.starts_with('.')
 }
 
 fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
@@ -161,21 +123,21 @@ fn take_bytes<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     Some(bytes)
 }
 
-fn invalid(why: impl Into<String>) -> ReceiveError {
-    ReceiveError::Manifest(why.into())
+fn invalid(reason: impl Into<String>) -> ReceiveError {
+    ReceiveError::Manifest(reason.into())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::snapshot::StoredMembership;
     use crate::types::entry::{LogId, Membership};
+    use crate::types::snapshot_meta::{SnapshotMeta, StoredMembership};
 
     fn manifest(names: &[&str]) -> Manifest {
         let applied = LogId { term: 3, index: 40 };
         Manifest {
             kind: Kind::Database,
-            name: SnapshotName {
+            meta: SnapshotMeta {
                 applied,
                 membership: StoredMembership {
                     log_id: Some(LogId { term: 1, index: 2 }),
@@ -198,14 +160,14 @@ mod tests {
         }
     }
 
-    fn refusal(manifest: &Manifest) -> String {
+    fn decode_error(manifest: &Manifest) -> String {
         Manifest::decode(&manifest.encode())
             .unwrap_err()
             .to_string()
     }
 
     #[test]
-    fn a_manifest_can_be_decoded_and_every_truncated_one_is_refused() {
+    fn a_manifest_can_be_decoded_and_every_truncated_one_is_rejected() {
         let manifest = manifest(&["CURRENT", "MANIFEST-000005", "000012.sst"]);
         let encoded = manifest.encode();
         assert_eq!(Manifest::decode(&encoded).unwrap(), manifest);
@@ -216,31 +178,31 @@ mod tests {
     }
 
     #[test]
-    fn unsafe_file_names_are_refused() {
+    fn unsafe_file_names_are_rejected() {
         for name in [
             "", ".", "..", "../x", "a/b", "/a", ".hidden", "a\0", "a b", "ä", "a\\b",
         ] {
-            let text = refusal(&manifest(&["CURRENT", name]));
+            let text = decode_error(&manifest(&["CURRENT", name]));
             assert!(
                 text.contains("is not a valid file name"),
                 "{name:?}: {text}"
             );
         }
-        refusal(&manifest(&["CURRENT", &"a".repeat(65)]));
+        decode_error(&manifest(&["CURRENT", &"a".repeat(65)]));
         Manifest::decode(&manifest(&["CURRENT", &"a".repeat(64)]).encode()).unwrap();
     }
 
     #[test]
-    fn a_manifest_with_missing_or_repeated_files_is_refused() {
-        assert!(refusal(&manifest(&["CURRENT", "a", "a"])).contains("twice"));
-        assert!(refusal(&manifest(&["000001.sst"])).contains("main file is missing"));
-        assert!(refusal(&manifest(&[])).contains("main file is missing"));
+    fn a_manifest_with_missing_or_repeated_files_is_rejected() {
+        assert!(decode_error(&manifest(&["CURRENT", "a", "a"])).contains("twice"));
+        assert!(decode_error(&manifest(&["000001.sst"])).contains("main file is missing"));
+        assert!(decode_error(&manifest(&[])).contains("main file is missing"));
         let mut image = manifest(&["image"]);
         image.kind = Kind::Image;
         Manifest::decode(&image.encode()).unwrap();
         image.files.push(image.files[0].clone());
         image.files[1].name = "other".to_owned();
-        assert!(refusal(&image).contains("main file is missing"));
+        assert!(decode_error(&image).contains("main file is missing"));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! A snapshot that is arriving: written aside, verified, and complete before anything refers to it.
+//! Receives a snapshot: it is staged, verified and complete before anything refers to it.
 
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io;
@@ -8,25 +8,26 @@ use std::sync::Arc;
 
 use rustix::fs::statvfs;
 
-use super::manifest::{Kind, Manifest};
-use super::{SnapshotName, current, image};
-use crate::engine::{StateEngine, place};
+use crate::engine::checkpoint::{Kind, Manifest};
+use crate::engine::meta::current;
+use crate::engine::{StateEngine, dirs, image};
 use crate::types::error::StoreError;
+use crate::types::snapshot_meta::SnapshotMeta;
 
-/// Why a snapshot is refused. The state of this node is unchanged.
+/// Why a snapshot is rejected. The state of this node is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum ReceiveError {
-    /// The manifest from the sender is impossible.
-    #[error("the manifest of a snapshot is refused: {0}")]
+    /// The manifest is invalid.
+    #[error("invalid snapshot manifest: {0}")]
     Manifest(String),
-    /// The snapshot is of another kind of engine than this node has.
+    /// The snapshot comes from a different kind of engine.
     #[error("the snapshot comes from another kind of storage engine")]
     Kind,
-    /// The snapshot does not fit here. Worth another attempt when there is more space.
+    /// The snapshot does not fit. Can be retried when there is more space.
     #[error(
         "a snapshot of {size} bytes does not fit: {free} bytes are free, and {reserve} must stay free"
     )]
-    NoRoom {
+    InsufficientSpace {
         /// Bytes of its files.
         size: u64,
         /// Bytes free.
@@ -34,138 +35,136 @@ pub enum ReceiveError {
         /// Bytes that must stay free.
         reserve: u64,
     },
-    /// The bytes do not belong to the next place. Nothing is lost: the sender continues from the right one.
-    #[error("the next bytes must be those of file {} from {} on", .0.file, .0.offset)]
-    Order(Have),
-    /// More bytes than the manifest says.
-    #[error("{file} is longer than the manifest says")]
+    /// The chunk is not at the expected position. Nothing is lost: the sender resumes from the given position.
+    #[error("expected the next chunk in file {} at offset {}", .0.file, .0.offset)]
+    OutOfOrder(Position),
+    /// A file is longer than the manifest states.
+    #[error("{file} is longer than its size in the manifest")]
     TooLong {
         /// The file.
         file: String,
     },
-    /// What arrived is not what was sent. The sender starts this file again.
-    #[error("{file} arrived damaged")]
+    /// A file's checksum does not match. The sender restarts this file.
+    #[error("checksum mismatch in {file}")]
     Checksum {
         /// The file.
         file: String,
     },
     /// Not everything was sent.
     #[error("the snapshot is not complete: it ends in file {} at {}", .0.file, .0.offset)]
-    Incomplete(Have),
-    /// The database that arrived is not the state that was announced.
-    #[error(
-        "the snapshot holds another state than its manifest says: entry {found}, not {expected}"
-    )]
-    OtherState {
-        /// The last entry applied, by the manifest.
+    Incomplete(Position),
+    /// The received database does not hold the announced state.
+    #[error("the snapshot does not match its manifest: it is at entry {found}, not {expected}")]
+    StateMismatch {
+        /// The last applied index according to the manifest.
         expected: u64,
-        /// The last entry applied, by the database; 0 if none was.
+        /// The last applied index according to the database; 0 if there is none.
         found: u64,
     },
-    /// An earlier sync failed: what was written is uncertain, so the whole snapshot is given up.
+    /// An earlier sync failed: the written data is uncertain, so the whole snapshot is abandoned.
     #[error("an earlier write of the snapshot failed")]
     Failed,
     /// The disk failed, or is full.
-    #[error("cannot {doing} {}", path.display())]
+    #[error("cannot {operation} {}", path.display())]
     Disk {
-        /// What was attempted.
-        doing: &'static str,
-        /// With which file.
+        /// The operation that failed.
+        operation: &'static str,
+        /// The file.
         path: PathBuf,
-        /// What the system says.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
-    /// The database that arrived cannot be read.
+    /// The received database cannot be read.
     #[error(transparent)]
     Store(#[from] StoreError),
 }
 
-/// How far a snapshot has arrived: everything before this place.
+/// The transfer position: everything before it has been received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Have {
-    /// The number of the file that is next; one behind the last when all are there.
+pub struct Position {
+    /// The index of the next file; the number of files when all are complete.
     pub file: usize,
-    /// The place in it.
+    /// The offset in that file.
     pub offset: u64,
 }
 
-/// Receives a snapshot, file by file and in order. What it has written is removed when it is dropped.
+/// Receives a snapshot file by file, in order. Its files are removed when it is dropped.
 ///
-/// After a broken connection the next one continues at [`Receiver::have`]. A restart of the process cannot: it removes
-/// a snapshot that is not complete.
+/// After a broken connection the transfer resumes at [`Receiver::position`]. A process restart discards an incomplete
+/// snapshot.
 pub struct Receiver {
     manifest: Manifest,
     sink: Sink,
-    have: Have,
-    /// The checksum of the present file, as far as it has arrived.
+    position: Position,
+    /// The running checksum of the current file.
     crc: u32,
     has_failed: bool,
 }
 
 enum Sink {
-    Folder { folder: Folder, open: Option<File> },
+    Dir { dir: Dir, open: Option<File> },
     Memory(Vec<u8>),
 }
 
 /// Removed when dropped.
 #[derive(Debug)]
-struct Folder(Option<PathBuf>);
+struct Dir(Option<PathBuf>);
 
-impl Folder {
+impl Dir {
     fn path(&self) -> &Path {
         self.0.as_deref().unwrap_or(Path::new(""))
     }
 }
 
-impl Drop for Folder {
+impl Drop for Dir {
     fn drop(&mut self) {
-        if let Some(folder) = self.0.take() {
-            // What cannot be removed now is removed at the next start.
-            let _ = place::remove(&folder);
+        if let Some(dir) = self.0.take() {
+            // On failure, the next start removes it.
+            let _ = dirs::remove(&dir);
         }
     }
 }
 
 impl Receiver {
-    /// Begins to receive a database, in a folder that does not exist yet but whose parent does. `reserve` bytes must
-    /// stay free on its disk.
-    pub fn begin(folder: &Path, manifest: Manifest, reserve: u64) -> Result<Self, ReceiveError> {
+    /// Starts receiving a database into a new directory, whose parent must exist. `reserve` bytes must stay free on its
+    /// disk.
+    pub fn begin(dir: &Path, manifest: Manifest, reserve: u64) -> Result<Self, ReceiveError> {
         manifest.check()?;
         if manifest.kind != Kind::Database {
             return Err(ReceiveError::Kind);
         }
-        let parent = folder.parent().unwrap_or(Path::new("."));
+        let parent = dir.parent().unwrap_or(Path::new("."));
         let volume = statvfs(parent).map_err(|error| {
             let source = error.into();
-            disk("look at the disk of", parent, source)
+            disk_error("check the free space of", parent, source)
         })?;
         let free = volume.f_bavail.saturating_mul(volume.f_frsize);
         let size = manifest.size();
         if size.saturating_add(reserve) > free {
-            return Err(ReceiveError::NoRoom {
+            return Err(ReceiveError::InsufficientSpace {
                 size,
                 free,
                 reserve,
             });
         }
-        let made = DirBuilder::new().mode(0o700).create(folder);
-        made.map_err(|source| disk("make", folder, source))?;
-        let folder = Folder(Some(folder.to_owned()));
-        Ok(Self::new(manifest, Sink::Folder { folder, open: None }))
+        let created = DirBuilder::new().mode(0o700).create(dir);
+        created.map_err(|source| disk_error("create", dir, source))?;
+        let dir = Dir(Some(dir.to_owned()));
+        Ok(Self::new(manifest, Sink::Dir { dir, open: None }))
     }
 
-    /// Begins to receive the items of an engine that keeps no files. They may take `most` bytes.
-    pub fn in_memory(manifest: Manifest, most: u64) -> Result<Self, ReceiveError> {
+    /// Starts receiving an image of at most `max` bytes, for an engine without files.
+    pub fn in_memory(manifest: Manifest, max_bytes: u64) -> Result<Self, ReceiveError> {
         manifest.check()?;
         if manifest.kind != Kind::Image {
             return Err(ReceiveError::Kind);
         }
         let size = manifest.size();
-        if size > most {
-            return Err(ReceiveError::NoRoom {
+        if size > max_bytes {
+            return Err(ReceiveError::InsufficientSpace {
                 size,
-                free: most,
+                free: max_bytes,
                 reserve: 0,
             });
         }
@@ -176,28 +175,28 @@ impl Receiver {
         Self {
             manifest,
             sink,
-            have: Have { file: 0, offset: 0 },
+            position: Position { file: 0, offset: 0 },
             crc: 0,
             has_failed: false,
         }
     }
 
-    /// What is being received.
+    /// The manifest of the snapshot.
     pub fn manifest(&self) -> &Manifest {
         &self.manifest
     }
 
-    /// Where the sender must continue.
-    pub fn have(&self) -> Have {
-        self.have
+    /// The position at which the sender must continue.
+    pub fn position(&self) -> Position {
+        self.position
     }
 
-    /// Takes the next bytes. After an error the position is unchanged, and the bytes may be sent again.
+    /// Writes the next chunk. After an error the position is unchanged, and the chunk may be sent again.
     pub fn write(&mut self, file: usize, offset: u64, bytes: &[u8]) -> Result<(), ReceiveError> {
         self.check()?;
         let entry = match self.manifest.files.get(file) {
-            Some(entry) if self.have == (Have { file, offset }) => entry,
-            _ => return Err(ReceiveError::Order(self.have)),
+            Some(entry) if self.position == (Position { file, offset }) => entry,
+            _ => return Err(ReceiveError::OutOfOrder(self.position)),
         };
         let end = offset.saturating_add(bytes.len() as u64);
         if end > entry.size {
@@ -206,81 +205,83 @@ impl Receiver {
         }
         match &mut self.sink {
             Sink::Memory(image) => image.extend_from_slice(bytes),
-            Sink::Folder { folder, open } => {
-                let path = folder.path().join(&entry.name);
-                let file = opened(open, &path)?;
+            Sink::Dir { dir, open } => {
+                let path = dir.path().join(&entry.name);
+                let file = open_file(open, &path)?;
                 let written = file.write_all_at(bytes, offset);
-                written.map_err(|source| disk("write", &path, source))?;
+                written.map_err(|source| disk_error("write", &path, source))?;
             }
         }
         self.crc = crc32c::crc32c_append(self.crc, bytes);
-        self.have.offset = end;
+        self.position.offset = end;
         Ok(())
     }
 
-    /// Ends the present file after its last byte: checks its CRC-32C and makes it durable. The next file follows.
+    /// Finishes the current file: checks its CRC-32C, makes it durable and advances to the next file.
     pub fn end_file(&mut self, file: usize, crc: u32) -> Result<(), ReceiveError> {
         self.check()?;
         let entry = match self.manifest.files.get(file) {
-            Some(entry) if self.have.file == file && self.have.offset == entry.size => entry,
-            _ => return Err(ReceiveError::Order(self.have)),
+            Some(entry) if self.position.file == file && self.position.offset == entry.size => {
+                entry
+            }
+            _ => return Err(ReceiveError::OutOfOrder(self.position)),
         };
-        let is_whole = self.crc == crc;
+        let is_valid = self.crc == crc;
         self.crc = 0;
-        self.have.offset = 0;
-        if !is_whole {
+        self.position.offset = 0;
+        if !is_valid {
             let file = entry.name.clone();
             match &mut self.sink {
                 Sink::Memory(image) => image.clear(),
-                // The file is written over from its beginning, to the same length.
-                Sink::Folder { .. } => {}
+                // The file will be overwritten from the start, to the same length.
+                Sink::Dir { .. } => {}
             }
             return Err(ReceiveError::Checksum { file });
         }
-        if let Sink::Folder { folder, open } = &mut self.sink {
-            let path = folder.path().join(&entry.name);
-            let file = opened(open, &path)?;
+        if let Sink::Dir { dir, open } = &mut self.sink {
+            let path = dir.path().join(&entry.name);
+            let file = open_file(open, &path)?;
             if let Err(source) = file.sync_all() {
                 self.has_failed = true;
-                return Err(disk("sync", &path, source));
+                return Err(disk_error("sync", &path, source));
             }
             *open = None;
         }
-        self.have.file += 1;
+        self.position.file += 1;
         Ok(())
     }
 
-    /// Makes sure that the snapshot is complete, durable, and the state that was announced. Blocks on the disk.
+    /// Verifies that the snapshot is complete and holds the announced state, and makes it durable. Blocks on disk I/O.
     pub fn finish(self) -> Result<Received, ReceiveError> {
         self.check()?;
-        if self.have.file < self.manifest.files.len() {
-            return Err(ReceiveError::Incomplete(self.have));
+        if self.position.file < self.manifest.files.len() {
+            return Err(ReceiveError::Incomplete(self.position));
         }
-        let expected = self.manifest.name;
+        let expected = self.manifest.meta;
         let (content, found) = match self.sink {
             Sink::Memory(image) => {
                 let engine = image::read(&image)?;
                 let found = current(&*engine)?;
                 (Content::Items(engine), found)
             }
-            Sink::Folder { folder, .. } => {
-                let path = folder.path();
+            Sink::Dir { dir, .. } => {
+                let path = dir.path();
                 let parent = path.parent().unwrap_or(Path::new("."));
                 for synced in [path, parent] {
-                    place::sync(synced).map_err(|source| disk("sync", synced, source))?;
+                    dirs::sync(synced).map_err(|source| disk_error("sync", synced, source))?;
                 }
-                let found = name_in(path)?;
-                (Content::Database(folder), found)
+                let found = read_snapshot_meta(path)?;
+                (Content::Database(dir), found)
             }
         };
         if found.as_ref() != Some(&expected) {
-            return Err(ReceiveError::OtherState {
+            return Err(ReceiveError::StateMismatch {
                 expected: expected.applied.index,
                 found: found.map_or(0, |found| found.applied.index),
             });
         }
-        let name = expected;
-        Ok(Received { name, content })
+        let meta = expected;
+        Ok(Received { meta, content })
     }
 
     fn check(&self) -> Result<(), ReceiveError> {
@@ -291,69 +292,69 @@ impl Receiver {
     }
 }
 
-/// A snapshot that arrived whole: durable, verified, and not in force yet. Its folder is removed when it is dropped.
+/// A complete, durable and verified snapshot that is not installed yet. Its directory is removed on drop.
 #[derive(Debug)]
 pub struct Received {
-    name: SnapshotName,
+    meta: SnapshotMeta,
     content: Content,
 }
 
 #[derive(Debug)]
 enum Content {
-    Database(Folder),
+    Database(Dir),
     Items(Arc<dyn StateEngine>),
 }
 
-/// What arrived.
-pub enum Arrived<'a> {
-    /// A database in a folder.
+/// The contents of a received snapshot.
+pub enum ReceivedState<'a> {
+    /// A database in a directory.
     Database(&'a Path),
     /// An engine that holds the items.
     Items(&'a dyn StateEngine),
 }
 
 impl Received {
-    /// Which state it is.
-    pub fn name(&self) -> &SnapshotName {
-        &self.name
+    /// The snapshot metadata.
+    pub fn meta(&self) -> &SnapshotMeta {
+        &self.meta
     }
 
-    /// What is to be installed.
-    pub fn arrived(&self) -> Arrived<'_> {
+    /// The state to install.
+    pub fn state(&self) -> ReceivedState<'_> {
         match &self.content {
-            Content::Database(folder) => Arrived::Database(folder.path()),
-            Content::Items(engine) => Arrived::Items(&**engine),
+            Content::Database(dir) => ReceivedState::Database(dir.path()),
+            Content::Items(engine) => ReceivedState::Items(&**engine),
         }
     }
 
-    /// Keeps the folder when this is dropped: its database may be in force.
+    /// Keeps the directory on drop, because its database may have become the current one.
     pub fn keep(&mut self) {
-        if let Content::Database(Folder(folder)) = &mut self.content {
-            *folder = None;
+        if let Content::Database(Dir(dir)) = &mut self.content {
+            *dir = None;
         }
     }
 }
 
-/// The file that is being written; made if this is its beginning.
-fn opened<'a>(open: &'a mut Option<File>, path: &Path) -> Result<&'a File, ReceiveError> {
+/// Returns the file that is being written, creating it on first use.
+fn open_file<'a>(open: &'a mut Option<File>, path: &Path) -> Result<&'a File, ReceiveError> {
     if open.is_none() {
         let mut options = OpenOptions::new();
         options.write(true).create_new(true).mode(0o600);
-        let made = options.open(path);
-        *open = Some(made.map_err(|source| disk("make", path, source))?);
+        let created = options.open(path);
+        *open = Some(created.map_err(|source| disk_error("create", path, source))?);
     }
     open.as_ref().ok_or(ReceiveError::Failed)
 }
 
-fn disk(doing: &'static str, path: &Path, source: io::Error) -> ReceiveError {
+fn disk_error(operation: &'static str, path: &Path, source: io::Error) -> ReceiveError {
     ReceiveError::Disk {
-        doing,
+        operation,
         path: path.to_owned(),
         source,
     }
 }
 
-/// Which state a database holds. Opening it also checks that every table that it names is there and has the right size.
-fn name_in(folder: &Path) -> Result<Option<SnapshotName>, StoreError> {
-    crate::engine::rocks::name_in(folder)
+/// Reads the snapshot metadata of a database. Also checks that every SST file exists and has the right size.
+fn read_snapshot_meta(dir: &Path) -> Result<Option<SnapshotMeta>, StoreError> {
+    crate::engine::rocks::read_snapshot_meta(dir)
 }

@@ -1,4 +1,4 @@
-//! What the raft log holds and the state machine applies: positions, payloads, membership.
+//! Raft log types: log ids, entries, votes and membership.
 
 use std::collections::BTreeSet;
 
@@ -6,54 +6,54 @@ use bytes::Bytes;
 use holdfast_proto::command;
 use prost::Message;
 
-/// A position in the raft log. Two entries with equal ids are the same entry.
+/// A position in the Raft log. Two entries with equal ids are the same entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogId {
     /// The leader's term; one term has one leader.
     pub term: u64,
-    /// The place in the log.
+    /// The log index.
     pub index: u64,
 }
 
 impl LogId {
-    /// No term and no index gets here: at a million a second it takes 146,000 years. So there is always room to count
-    /// on from a number up to this one.
-    pub const MOST: u64 = 1 << 62;
+    /// An upper bound for terms and indexes: at a million per second, reaching it takes 146,000 years. So incrementing
+    /// a number up to this bound never overflows.
+    pub const MAX_VALUE: u64 = 1 << 62;
 }
 
-/// A vote as raft persists it.
+/// A vote as Raft persists it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Vote {
     /// The term voted in.
     pub term: u64,
     /// The member voted for, if any.
     pub voted_for: Option<u64>,
-    /// Whether a quorum granted it: the member leads or is led in this term.
+    /// Whether a quorum granted it: this member is the leader or a follower in this term.
     pub committed: bool,
 }
 
-/// Who takes part in consensus.
+/// The Raft cluster configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Membership {
-    /// One set of voters, or two while a change is under way.
+    /// One set of voters, or two during joint consensus.
     pub voters: Vec<BTreeSet<u64>>,
     /// Every member, learners included.
     pub members: BTreeSet<u64>,
 }
 
-/// One raft entry.
+/// One Raft entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     /// Its position.
     pub id: LogId,
-    /// What it does.
+    /// Its payload.
     pub payload: Payload,
 }
 
-/// What a raft entry does when it is applied.
+/// The payload of a Raft entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Payload {
-    /// Nothing: a new leader's first entry.
+    /// A no-op: a new leader's first entry.
     Blank,
     /// An encoded `holdfast_proto::command::Batch`.
     Commands(Bytes),
@@ -62,17 +62,17 @@ pub enum Payload {
 }
 
 impl Membership {
-    /// The durable form.
+    /// Encodes the membership for storage.
     pub fn encode(&self) -> Bytes {
         self.message().encode_to_vec().into()
     }
 
-    /// Reads the durable form.
+    /// Decodes a stored membership.
     pub fn decode(encoded: &[u8]) -> Result<Self, prost::DecodeError> {
         command::Membership::decode(encoded).map(Self::from_message)
     }
 
-    /// The form that is stored and sent.
+    /// Converts to the protobuf message.
     pub fn message(&self) -> command::Membership {
         command::Membership {
             voters: self
@@ -86,7 +86,7 @@ impl Membership {
         }
     }
 
-    /// Reads the form that is stored and sent.
+    /// Converts from the protobuf message.
     pub fn from_message(message: command::Membership) -> Self {
         Self {
             voters: message

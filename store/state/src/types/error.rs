@@ -1,104 +1,104 @@
-//! Faults of this node, never an answer to a command. A fault stops the node.
+//! Local storage errors. They stop the node, and are never the result of a command.
 
 use std::path::PathBuf;
 
-/// Why the store cannot go on.
+/// An error that prevents the store from continuing.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     /// The engine failed to read or write.
     #[error(
-        "the state engine failed to {doing}; look at the disk and at the kernel's log (dmesg), then start the node \
-         again: what was acknowledged is in the raft log"
+        "the state engine failed to {operation}; check the disk and the kernel log (dmesg), then restart the node: \
+         acknowledged writes are in the raft log"
     )]
     Engine {
-        /// What was attempted.
-        doing: &'static str,
-        /// What the engine said.
+        /// The operation that failed.
+        operation: &'static str,
+        /// The underlying error.
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// The disk is full. Nothing was changed, and the same call may be made again.
-    #[error("the state engine found no space to {doing}")]
+    /// The disk is full. Nothing was changed, and the call may be retried.
+    #[error("the state engine has no disk space to {operation}")]
     OutOfSpace {
-        /// What was attempted.
-        doing: &'static str,
-        /// What the engine said.
+        /// The operation that failed.
+        operation: &'static str,
+        /// The underlying error.
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// Stored bytes are not what was written.
+    /// Stored data is corrupt.
     #[error(
-        "the state database is damaged{}: {detail}; keep this data folder, and either restore from a snapshot, \
-         or replace this member with one in a new folder",
+        "the state database is corrupt{}: {detail}; keep this data directory, and either restore from a snapshot, \
+         or replace this member with one in a new directory",
         in_file(.file)
     )]
     Corrupt {
-        /// The file, where the engine names it.
+        /// The file, if the engine reports it.
         file: Option<String>,
-        /// What is wrong with it.
+        /// The reason.
         detail: String,
     },
     /// Another process has the database open.
-    #[error("the state database in {} is in use by another process", folder.display())]
+    #[error("the state database in {} is in use by another process", dir.display())]
     Locked {
-        /// Its folder.
-        folder: PathBuf,
+        /// Its directory.
+        dir: PathBuf,
     },
     /// The database was written by a newer version.
     #[error(
-        "the state database has level {found}, but this version knows levels only up to {known}: start the newer version \
-         again"
+        "the state database has feature level {found}, but this version supports only up to {known}: start the newer \
+         version again"
     )]
-    NewerLevel {
-        /// The level on disk.
+    NewerFeatureLevel {
+        /// The feature level on disk.
         found: u32,
-        /// The newest level known.
+        /// The highest supported feature level.
         known: u32,
     },
-    /// A log entry cannot be understood by this version. Skipping it would let members diverge.
+    /// This version does not support a log entry. Skipping it would let members diverge.
     #[error(
-        "log entry {index} has {needs}, which this version does not know: start the newer version again"
+        "log entry {index} has {unsupported}, which this version does not support: start the newer version again"
     )]
     UnknownCommand {
-        /// The entry's place in the log.
+        /// The log index.
         index: u64,
-        /// What is not known.
-        needs: Need,
+        /// The unsupported part.
+        unsupported: Unsupported,
     },
     /// A log entry is not an encoded batch of commands.
     #[error("log entry {index} cannot be decoded")]
     Undecodable {
-        /// The entry's place in the log.
+        /// The log index.
         index: u64,
-        /// What the decoder said.
+        /// The underlying error.
         #[source]
         source: prost::DecodeError,
     },
     /// The program was built without the engine on disk.
     #[error("this program was built without RocksDB; build it with the cargo feature `rocksdb`")]
     NoRocksDb,
-    /// An earlier fault left the machine between two states; it takes no more entries.
+    /// An earlier error left the state machine inconsistent; it accepts no more entries.
     #[error("the state machine stopped after an earlier error")]
     Stopped,
 }
 
-/// What a log entry needs that this version does not have.
+/// The part of a log entry that this version does not support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Need {
+pub enum Unsupported {
     /// An envelope format.
     #[error("envelope format {0}")]
     Format(u32),
     /// A feature level of the cluster.
     #[error("feature level {0}")]
     FeatureLevel(u32),
-    /// The command at this place in the batch.
+    /// The command at this position in the batch.
     #[error("command {0} of the batch")]
     Command(usize),
 }
 
 impl StoreError {
-    /// Damage found while decoding something stored.
-    pub(crate) fn damaged(detail: impl Into<String>) -> Self {
+    /// Creates the error for stored data that cannot be decoded.
+    pub(crate) fn corrupt(detail: impl Into<String>) -> Self {
         Self::Corrupt {
             file: None,
             detail: detail.into(),

@@ -1,16 +1,16 @@
-//! Levels: how members of different versions work together.
+//! Feature levels, which let members of different versions work together.
 //!
-//! Whatever is new in the log or in the database has a level, one above all that came before. An entry carries a level,
-//! and the highest one so far is the level of the state: *the cluster's level*. It says what the state may hold, so it
-//! is decided by entries alone, never falls, and travels with each copy of the database.
+//! Each addition to the log or the database format gets the next feature level. Every entry carries a level, and the
+//! highest one applied is *the cluster's feature level*. It limits what the state may contain, so it is determined by
+//! entries alone, never decreases, and is part of every copy of the database.
 //!
-//! The leader lets it rise once all members know a higher one (`server/src/raft/level.rs`). A version that does not know
-//! the cluster's level cannot take part any more.
+//! The leader raises it once all members support a higher one. A version that does not support the cluster's feature
+//! level can no longer participate.
 
 use holdfast_proto::command::command::Op;
 use holdfast_proto::command::{AuthChange, MemberChange};
 
-/// All versions know this level. Versions from before levels were agreed on know no other.
+/// The level that all versions support. Versions that predate level negotiation support no other.
 pub const OLDEST: u32 = 4;
 
 /// From this level on, versions of keys carry the time of their change.
@@ -25,15 +25,15 @@ pub const AUTHORS: u32 = 7;
 /// From this level on, leases have a generation, and an expiry ends only the lease of its generation.
 pub const LEASE_GENERATIONS: u32 = 8;
 
-/// The newest level of this version. It rises with each addition to the log or the database.
+/// The highest level of this version. It increases with each addition to the log or the database.
 pub const FEATURE_LEVEL: u32 = LEASE_GENERATIONS;
 
-/// That of the next version, as tests have it: it knows one more command, [`Op::NextPut`].
+/// The level of a simulated next version, for tests. It supports one more command, [`Op::NextPut`].
 pub const NEXT: u32 = FEATURE_LEVEL + 1;
 
-/// The level that a command needs; none if this version does not know the command, or not all of it: an unknown part is
-/// decoded as missing.
-pub fn of(op: Option<&Op>) -> Option<u32> {
+/// Returns the level that a command requires, or `None` if this version does not fully know the command: an unknown
+/// part decodes as missing.
+pub fn required_by(op: Option<&Op>) -> Option<u32> {
     match op? {
         Op::MemberChange(MemberChange { change: None })
         | Op::AuthChange(AuthChange { change: None }) => None,
@@ -52,25 +52,25 @@ pub fn of(op: Option<&Op>) -> Option<u32> {
     }
 }
 
-/// Whether a member that knows the levels up to `newest` knows all of a command. A command that is not known stops each
-/// member that finds it in its log.
-pub fn is_known(op: Option<&Op>, newest: u32) -> bool {
-    of(op).is_some_and(|level| level <= newest)
+/// Returns whether a member that supports levels up to `max_level` can apply a command. An unsupported command stops
+/// every member that finds it in its log.
+pub fn is_supported(op: Option<&Op>, max_level: u32) -> bool {
+    required_by(op).is_some_and(|level| level <= max_level)
 }
 
-/// The newest level that this process knows.
+/// The highest level that this process supports.
 #[cfg(not(debug_assertions))]
 #[inline(always)]
-pub const fn newest() -> u32 {
+pub const fn max_supported() -> u32 {
     FEATURE_LEVEL
 }
 
-/// The newest level that this process knows. In a debug build, the variable `HOLDFAST_NEXT_VERSION` makes it behave as
-/// the next version, so that tests need only one binary to upgrade a cluster.
+/// The highest level that this process supports. In a debug build, the variable `HOLDFAST_NEXT_VERSION` makes it behave
+/// as the next version, so that tests need only one binary to upgrade a cluster.
 #[cfg(debug_assertions)]
-pub fn newest() -> u32 {
+pub fn max_supported() -> u32 {
     static IS_NEXT: std::sync::OnceLock<bool> = std::sync::OnceLock::new();
-    // The store reads the environment here, and never in a release.
+    // This reads the environment, but never in a release build.
     if *IS_NEXT.get_or_init(|| std::env::var_os("HOLDFAST_NEXT_VERSION").is_some()) {
         NEXT
     } else {
@@ -88,10 +88,10 @@ mod tests {
     fn a_command_is_known_from_its_level_on() {
         let put = Op::Put(PutRequest::default());
         let next = Op::NextPut(PutRequest::default());
-        assert!(is_known(Some(&put), OLDEST) && is_known(Some(&next), NEXT));
-        assert!(!is_known(Some(&next), FEATURE_LEVEL));
+        assert!(is_supported(Some(&put), OLDEST) && is_supported(Some(&next), NEXT));
+        assert!(!is_supported(Some(&next), FEATURE_LEVEL));
         // What a newer version added is decoded as nothing.
         let change = Op::MemberChange(MemberChange::default());
-        assert!(!is_known(None, u32::MAX) && !is_known(Some(&change), u32::MAX));
+        assert!(!is_supported(None, u32::MAX) && !is_supported(Some(&change), u32::MAX));
     }
 }

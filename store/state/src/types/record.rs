@@ -1,4 +1,4 @@
-//! One version of a key, kept encoded: index, engine, list answers and watch events share the same bytes.
+//! One version of a key, kept encoded so that the index, the engine, list responses and watch events share its bytes.
 
 use std::fmt;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use holdfast_proto::etcd::mvccpb::KeyValue;
 
 use super::error::StoreError;
-use crate::schema::varint;
+use super::varint;
 
 const KEY: u8 = 0x0a;
 const CREATE: u8 = 0x10;
@@ -16,26 +16,26 @@ const VERSION: u8 = 0x20;
 const VALUE: u8 = 0x2a;
 const LEASE: u8 = 0x30;
 
-/// In place of [`KEY`]: the value was left out. Never leaves the store.
+/// Instead of [`KEY`]: the value was left out. Never leaves the store.
 const STRIPPED_KEY: u8 = 0x00;
-/// In place of [`VALUE`]: the length of the value that was left out.
+/// Instead of [`VALUE`]: the length of the value that was left out.
 const STRIPPED_VALUE: u8 = 0x28;
 
 /// Values below this length are never stripped.
-const STRIP_FROM: usize = 64;
+const MIN_STRIP_BYTES: usize = 64;
 
-/// An encoded `mvccpb.KeyValue` in one allocation of its own.
+/// An encoded `mvccpb.KeyValue` in its own allocation.
 ///
-/// - Fields stand in the order of their numbers, those with default values are left out: the bytes are those
-///   that a protobuf encoder writes, so they go into answers as they are.
-/// - A record of a deletion has only key and mod revision.
+/// - Fields are in field number order and default values are omitted, exactly as a protobuf encoder writes them, so the
+///   bytes can be copied into responses.
+/// - A tombstone has only the key and the mod revision.
 /// - Cloning costs one atomic increment.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Record(Arc<[u8]>);
 
-/// What the index holds of a live key: its record, or the record without the value, which then is in the engine.
+/// A live key in the index: its full record or, if *stripped*, the record without the value, which stays in the engine.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Tip(Record);
+pub(crate) struct IndexEntry(Record);
 
 /// The fields of a record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -54,9 +54,9 @@ pub struct Fields<'a> {
     pub lease: i64,
 }
 
-/// Everything of a version but key and value.
+/// The metadata of a version: everything but its key and value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Tags {
+pub(crate) struct VersionMeta {
     pub(crate) create_revision: i64,
     pub(crate) mod_revision: i64,
     pub(crate) version: i64,
@@ -64,12 +64,12 @@ pub(crate) struct Tags {
     pub(crate) value_len: u64,
 }
 
-/// What parsing a record's bytes finds; works for stripped ones too.
+/// The parsed fields of a record, which may be stripped.
 #[derive(Clone, Copy, Default)]
 struct Parts<'a> {
     key: &'a [u8],
     value: &'a [u8],
-    tags: Tags,
+    meta: VersionMeta,
 }
 
 impl Record {
@@ -93,7 +93,7 @@ impl Record {
         )
     }
 
-    /// The record of a deletion.
+    /// Creates a tombstone.
     pub(crate) fn tombstone(scratch: &mut Vec<u8>, key: &[u8], mod_revision: i64) -> Self {
         Self::encode(
             scratch,
@@ -105,11 +105,11 @@ impl Record {
         )
     }
 
-    /// Takes over bytes that [`Record::encoded`] gave; anything else is damage.
+    /// Copies bytes that [`Record::encoded`] returned; anything else is corruption.
     pub(crate) fn from_encoded(encoded: &[u8]) -> Result<Self, StoreError> {
         match Parts::parse(encoded) {
             Some(_) if encoded.first() == Some(&KEY) => Ok(Self(Arc::from(encoded))),
-            _ => Err(StoreError::damaged(
+            _ => Err(StoreError::corrupt(
                 "a stored version is not an encoded key-value pair",
             )),
         }
@@ -126,22 +126,22 @@ impl Record {
 
     /// Revision of the put that created the key; 0 in a deletion.
     pub fn create_revision(&self) -> i64 {
-        self.parts().tags.create_revision
+        self.parts().meta.create_revision
     }
 
     /// Revision of this version.
     pub fn mod_revision(&self) -> i64 {
-        self.parts().tags.mod_revision
+        self.parts().meta.mod_revision
     }
 
     /// Number of puts since creation; 0 in a deletion.
     pub fn version(&self) -> i64 {
-        self.parts().tags.version
+        self.parts().meta.version
     }
 
     /// The lease, or 0.
     pub fn lease(&self) -> i64 {
-        self.parts().tags.lease
+        self.parts().meta.lease
     }
 
     /// The value.
@@ -160,14 +160,14 @@ impl Record {
 
     /// All fields, parsed once.
     pub fn fields(&self) -> Fields<'_> {
-        let Parts { key, value, tags } = self.parts();
+        let Parts { key, value, meta } = self.parts();
         Fields {
             key,
-            create_revision: tags.create_revision,
-            mod_revision: tags.mod_revision,
-            version: tags.version,
+            create_revision: meta.create_revision,
+            mod_revision: meta.mod_revision,
+            version: meta.version,
             value,
-            lease: tags.lease,
+            lease: meta.lease,
         }
     }
 
@@ -206,11 +206,11 @@ impl Record {
 
 impl fmt::Debug for Record {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Parts { key, value, tags } = self.parts();
+        let Parts { key, value, meta } = self.parts();
         formatter
             .debug_struct("Record")
             .field("key", &key.escape_ascii().to_string())
-            .field("tags", &tags)
+            .field("tags", &meta)
             .field("value", &value.escape_ascii().to_string())
             .finish()
     }
@@ -230,34 +230,34 @@ fn part_of<'a>(whole: &'a Bytes, part: &'a [u8]) -> &'a [u8] {
     if part.is_empty() { &whole[..0] } else { part }
 }
 
-impl Tip {
-    /// A tip without its value, as read back from the `tip` family.
-    pub(crate) fn stripped(scratch: &mut Vec<u8>, key: &[u8], tags: &Tags) -> Self {
+impl IndexEntry {
+    /// An index entry without its value, as read back from the `tip` family.
+    pub(crate) fn stripped(scratch: &mut Vec<u8>, key: &[u8], meta: &VersionMeta) -> Self {
         scratch.clear();
         scratch.push(STRIPPED_KEY);
         varint::put(scratch, key.len() as u64);
         scratch.extend_from_slice(key);
-        put_number(scratch, CREATE, tags.create_revision);
-        put_number(scratch, MOD, tags.mod_revision);
-        put_number(scratch, VERSION, tags.version);
-        if tags.value_len != 0 {
+        put_number(scratch, CREATE, meta.create_revision);
+        put_number(scratch, MOD, meta.mod_revision);
+        put_number(scratch, VERSION, meta.version);
+        if meta.value_len != 0 {
             scratch.push(STRIPPED_VALUE);
-            varint::put(scratch, tags.value_len);
+            varint::put(scratch, meta.value_len);
         }
-        put_number(scratch, LEASE, tags.lease);
-        if tags.value_len == 0 {
-            // Nothing is missing, so it may be handed out as it is.
+        put_number(scratch, LEASE, meta.lease);
+        if meta.value_len == 0 {
+            // Nothing is missing, so this is a full record.
             scratch[0] = KEY;
         }
         Self(Record(Arc::from(scratch.as_slice())))
     }
 
-    /// The same tip without its value.
+    /// The same index entry without its value.
     pub(crate) fn strip(&self, scratch: &mut Vec<u8>) -> Self {
-        Self::stripped(scratch, self.key(), &self.tags())
+        Self::stripped(scratch, self.key(), &self.meta())
     }
 
-    /// The record, unless its value was left out.
+    /// The full record, unless the entry is stripped.
     pub(crate) fn record(&self) -> Option<&Record> {
         (self.0.0.first() == Some(&KEY)).then_some(&self.0)
     }
@@ -275,32 +275,32 @@ impl Tip {
         self.0.mod_revision()
     }
 
-    pub(crate) fn tags(&self) -> Tags {
-        self.0.parts().tags
+    pub(crate) fn meta(&self) -> VersionMeta {
+        self.0.parts().meta
     }
 
-    /// Whether stripping frees enough memory to be worth a read later.
+    /// Returns whether stripping frees enough memory to be worth a read later.
     pub(crate) fn is_strippable(&self) -> bool {
         self.record()
-            .is_some_and(|record| record.0.len() > STRIP_FROM)
-            && self.tags().value_len >= STRIP_FROM as u64
+            .is_some_and(|record| record.0.len() > MIN_STRIP_BYTES)
+            && self.meta().value_len >= MIN_STRIP_BYTES as u64
     }
 
-    /// Bytes of memory that it takes.
+    /// The bytes of memory that it uses.
     pub(crate) fn held_bytes(&self) -> usize {
         self.0.0.len()
     }
 
-    /// Whether the record is shared, such as with an index.
+    /// Returns whether the record is shared, such as with an index.
     pub(crate) fn is_shared(&self) -> bool {
         Arc::strong_count(&self.0.0) > 1
     }
 
-    /// Length of the whole record, even if its value was left out: then only the bytes of the value are missing.
+    /// The encoded length of the full record, even if the entry is stripped.
     pub(crate) fn encoded_len(&self) -> u64 {
         let missing = match self.record() {
             Some(_) => 0,
-            None => self.tags().value_len,
+            None => self.meta().value_len,
         };
         self.0.0.len() as u64 + missing
     }
@@ -314,13 +314,13 @@ impl Tip {
         }
     }
 
-    /// Bytes of memory that no stripping frees.
+    /// Bytes of memory that stripping cannot free.
     pub(crate) fn fixed_bytes(&self) -> usize {
         self.held_bytes() - self.cached_bytes()
     }
 }
 
-impl From<Record> for Tip {
+impl From<Record> for IndexEntry {
     fn from(record: Record) -> Self {
         Self(record)
     }
@@ -339,16 +339,16 @@ impl<'a> Parts<'a> {
             match tag {
                 VALUE => {
                     parts.value = take_bytes(&mut rest)?;
-                    parts.tags.value_len = parts.value.len() as u64;
+                    parts.meta.value_len = parts.value.len() as u64;
                 }
-                // Not allowed in a whole record: no client could read it.
+                // Not allowed in a full record: clients could not decode it.
                 STRIPPED_VALUE if first == STRIPPED_KEY => {
-                    parts.tags.value_len = varint::take(&mut rest)?
+                    parts.meta.value_len = varint::take(&mut rest)?
                 }
-                CREATE => parts.tags.create_revision = varint::take(&mut rest)?.cast_signed(),
-                MOD => parts.tags.mod_revision = varint::take(&mut rest)?.cast_signed(),
-                VERSION => parts.tags.version = varint::take(&mut rest)?.cast_signed(),
-                LEASE => parts.tags.lease = varint::take(&mut rest)?.cast_signed(),
+                CREATE => parts.meta.create_revision = varint::take(&mut rest)?.cast_signed(),
+                MOD => parts.meta.mod_revision = varint::take(&mut rest)?.cast_signed(),
+                VERSION => parts.meta.version = varint::take(&mut rest)?.cast_signed(),
+                LEASE => parts.meta.lease = varint::take(&mut rest)?.cast_signed(),
                 _ => return None,
             }
         }
@@ -445,15 +445,18 @@ mod tests {
     }
 
     #[test]
-    fn a_stripped_tip_keeps_all_but_the_value_and_is_never_taken_for_a_record() {
+    fn a_stripped_index_entry_keeps_all_but_the_value_and_is_never_mistaken_for_a_record() {
         eprintln!("seed 12");
         let mut random = StdRng::seed_from_u64(holdfast_testkit::seed());
         for _ in 0..2000 {
             let message = random_message(&mut random);
-            let tip = Tip::from(Record::new(&fields(&message)));
-            let stripped = tip.strip(&mut Vec::new());
-            assert_eq!((stripped.key(), stripped.tags()), (tip.key(), tip.tags()));
-            assert_eq!(stripped.tags().value_len, message.value.len() as u64);
+            let entry = IndexEntry::from(Record::new(&fields(&message)));
+            let stripped = entry.strip(&mut Vec::new());
+            assert_eq!(
+                (stripped.key(), stripped.meta()),
+                (entry.key(), entry.meta())
+            );
+            assert_eq!(stripped.meta().value_len, message.value.len() as u64);
             assert_eq!(stripped.record().is_none(), !message.value.is_empty());
             let shown = KeyValue {
                 value: Bytes::new(),
@@ -470,7 +473,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_records_are_refused() {
+    fn corrupt_records_are_rejected() {
         let record = Record::new(&Fields {
             key: b"key",
             mod_revision: 3,
@@ -485,6 +488,8 @@ mod tests {
                 "cut at {cut}"
             );
         }
-        assert!(Record::from_encoded(&Tip::from(record).strip(&mut Vec::new()).0.0).is_err());
+        assert!(
+            Record::from_encoded(&IndexEntry::from(record).strip(&mut Vec::new()).0.0).is_err()
+        );
     }
 }

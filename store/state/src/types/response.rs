@@ -1,4 +1,4 @@
-//! The results of commands. Every node computes the same result, so even a refusal is data and not a fault.
+//! The results of commands. Every node computes the same result, so a request error is data, not a node failure.
 
 use holdfast_proto::etcd::etcdserverpb::response_op::Response;
 use holdfast_proto::etcd::etcdserverpb::{
@@ -6,77 +6,77 @@ use holdfast_proto::etcd::etcdserverpb::{
     LeaseRevokeResponse, Member, PutResponse, ResponseHeader, TxnResponse,
 };
 
-use crate::auth::Denial;
+use super::auth_error::AuthError;
 
-/// The outcome of one command. Response headers carry only `revision`; the server fills in the rest.
+/// The response to one command. Headers carry only `revision`; the server fills in the rest.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Answer {
-    /// The answer to a put.
+pub enum CommandResponse {
+    /// The response to a put.
     Put(PutResponse),
-    /// The answer to a range delete.
+    /// The response to a range delete.
     DeleteRange(DeleteRangeResponse),
-    /// The answer to a transaction.
+    /// The response to a transaction.
     Txn(TxnResponse),
-    /// The answer to a compaction.
+    /// The response to a compaction.
     Compact(CompactionResponse),
-    /// The answer to a change of alarms.
+    /// The response to a change of alarms.
     Alarm(AlarmResponse),
-    /// The answer to a change of members: all members, by id.
+    /// The response to a change of members: all members, by id.
     Members(Vec<Member>),
-    /// The answer to the grant of a lease.
+    /// The response to the grant of a lease.
     LeaseGrant(LeaseGrantResponse),
-    /// The answer to the end of a lease, which a client asked for or whose time was up.
+    /// The response to a lease revocation or expiry.
     LeaseRevoke(LeaseRevokeResponse),
-    /// The answer to a checkpoint of leases.
+    /// The response to a checkpoint of leases.
     LeaseCheckpoints,
-    /// The answer to a change of users and roles, and to a login: nothing but its header.
+    /// The response to a change of users and roles, and to a login: nothing but its header.
     Auth(Option<ResponseHeader>),
 }
 
-/// Why a well-formed request was not carried out. Nothing was changed.
+/// The reason that a well-formed request was rejected. Nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum RequestError {
     /// `ignore_value` or `ignore_lease` on a key that does not exist.
     #[error("key not found")]
     KeyNotFound,
-    /// There is a lease with this id already.
+    /// A lease with this id already exists.
     #[error("lease {0:x} already exists")]
     LeaseExists(i64),
-    /// A leader's command about leases stands in the log under the term of another leader.
-    #[error("the leader that sent this command no longer leads")]
-    LeaderGone,
-    /// A put, or a request to end a lease, names a lease that does not exist.
+    /// A leader's lease command was appended in the term of another leader.
+    #[error("leader changed since the command was proposed")]
+    LeaderChanged,
+    /// A put or a revocation refers to a lease that does not exist.
     #[error("lease {0} not found")]
     LeaseNotFound(i64),
-    /// The revision is gone.
+    /// The revision has been compacted.
     #[error("revision {requested} is compacted (up to {compacted})")]
     Compacted {
-        /// What was asked for.
+        /// The requested revision.
         requested: i64,
         /// The oldest revision that can be read.
         compacted: i64,
     },
-    /// The keys and values of the answer are more than [`ANSWER_BYTES`](crate::mvcc::room::ANSWER_BYTES).
-    #[error("the answer would be too long")]
-    AnswerTooLong,
+    /// The keys and values of the response exceed [`MAX_RESPONSE_BYTES`](crate::mvcc::response_budget::ANSWER_BYTES).
+    #[error("response is too large")]
+    ResponseTooLarge,
     /// The revision does not exist yet.
     #[error("revision {requested} is in the future (current: {current})")]
     FutureRevision {
-        /// What was asked for.
+        /// The requested revision.
         requested: i64,
-        /// The newest revision.
+        /// The latest revision.
         current: i64,
     },
-    /// The alarm `NOSPACE` is on, and the command would need space.
-    #[error("the space alarm is on")]
+    /// The `NOSPACE` alarm is active, and the command needs space.
+    #[error("the NOSPACE alarm is active")]
     NoSpace,
-    /// The alarm `CORRUPT` is on.
-    #[error("the corruption alarm is on")]
+    /// The `CORRUPT` alarm is active.
+    #[error("the CORRUPT alarm is active")]
     Corrupt,
-    /// There is a member with this id already.
+    /// A member with this id already exists.
     #[error("member {0:x} already exists")]
     MemberExists(u64),
-    /// An address belongs to another member.
+    /// The peer URL belongs to another member.
     #[error("another member has the peer URL {0}")]
     PeerUrlExists(String),
     /// No member has this id.
@@ -85,39 +85,39 @@ pub enum Refusal {
     /// The member with this id was removed, and no other member will get the id.
     #[error("member {0:x} was removed")]
     MemberRemoved(u64),
-    /// The member to promote votes already.
+    /// The member to promote is already a voter.
     #[error("member {0:x} is not a learner")]
     MemberNotLearner(u64),
     /// More learners than the proposer allows.
     #[error("there are too many learners")]
     TooManyLearners,
-    /// The caller has no right to it, or it would break a rule for users and roles.
+    /// The caller lacks permission, or the change to users and roles is invalid.
     #[error(transparent)]
-    Denied(#[from] Denial),
+    Denied(#[from] AuthError),
     /// No voter would be left, or a member was added while the table of members was still empty.
-    #[error("no member would vote")]
+    #[error("the cluster would have no voting member")]
     NoVoter,
 }
 
-/// An answer, and the request that waits for it.
+/// The result of a command, and the id of the request that waits for it.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Answered {
+pub struct CommandResult {
     /// The member that received the request.
     pub member: u64,
     /// That member's boot counter when it received the request.
     pub boot: u64,
-    /// That member's number for the request.
+    /// That member's sequence number for the request.
     pub sequence: u64,
-    /// The outcome.
-    pub outcome: Result<Answer, Refusal>,
+    /// The response or the error.
+    pub result: Result<CommandResponse, RequestError>,
 }
 
-/// How many operations were carried out, those inside of transactions included.
+/// Counts of executed operations, including those inside transactions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Operations {
+pub struct OperationCounts {
     /// Puts.
     pub puts: u64,
-    /// Range deletes, whatever they found.
+    /// Range deletes, including those that deleted nothing.
     pub deletes: u64,
     /// Ranges inside of transactions.
     pub ranges: u64,
@@ -125,20 +125,20 @@ pub struct Operations {
     pub txns: u64,
 }
 
-impl Operations {
-    /// Adds the operations of one answered command.
-    pub fn add(&mut self, answer: &Answer) {
-        match answer {
-            Answer::Put(_) => self.puts += 1,
-            Answer::DeleteRange(_) => self.deletes += 1,
-            Answer::Txn(response) => self.add_txn(response),
-            Answer::Compact(_)
-            | Answer::Alarm(_)
-            | Answer::Members(_)
-            | Answer::LeaseGrant(_)
-            | Answer::LeaseRevoke(_)
-            | Answer::LeaseCheckpoints
-            | Answer::Auth(_) => {}
+impl OperationCounts {
+    /// Adds the operations of one successful command.
+    pub fn add(&mut self, response: &CommandResponse) {
+        match response {
+            CommandResponse::Put(_) => self.puts += 1,
+            CommandResponse::DeleteRange(_) => self.deletes += 1,
+            CommandResponse::Txn(response) => self.add_txn(response),
+            CommandResponse::Compact(_)
+            | CommandResponse::Alarm(_)
+            | CommandResponse::Members(_)
+            | CommandResponse::LeaseGrant(_)
+            | CommandResponse::LeaseRevoke(_)
+            | CommandResponse::LeaseCheckpoints
+            | CommandResponse::Auth(_) => {}
         }
     }
 
@@ -189,12 +189,12 @@ mod tests {
         let put = || Response::ResponsePut(PutResponse::default());
         let range = || Response::ResponseRange(Default::default());
         let nested = || Response::ResponseTxn(txn(vec![range(), put()]));
-        let mut operations = Operations::default();
-        operations.add(&Answer::Put(PutResponse::default()));
-        operations.add(&Answer::Txn(txn(vec![put()])));
-        operations.add(&Answer::Txn(txn(vec![nested()])));
-        operations.add(&Answer::Txn(txn(vec![])));
-        let expected = Operations {
+        let mut operations = OperationCounts::default();
+        operations.add(&CommandResponse::Put(PutResponse::default()));
+        operations.add(&CommandResponse::Txn(txn(vec![put()])));
+        operations.add(&CommandResponse::Txn(txn(vec![nested()])));
+        operations.add(&CommandResponse::Txn(txn(vec![])));
+        let expected = OperationCounts {
             puts: 3,
             deletes: 0,
             ranges: 1,

@@ -1,30 +1,30 @@
-//! Reads a log folder record by record, even if it is damaged, and changes nothing.
+//! Read-only, record-by-record inspection of a WAL directory, even a corrupt one.
 
 use std::io;
 
 use bytes::Bytes;
 
-use super::frame::{self, Bad, Frame, Kind};
+use super::frame::{self, Frame, FrameError, Kind};
 use super::segment::{self, Header};
-use super::{LogError, recover};
+use super::{WalError, recover};
 use crate::fs::WalFs;
 use crate::types::entry::{LogId, Vote};
 
-/// One thing found in a log.
+/// One item found in a WAL.
 #[derive(Debug)]
 pub struct Item {
     /// The name of the segment.
     pub segment: String,
-    /// The place in the segment.
+    /// The offset in the segment.
     pub offset: u64,
-    /// What is there.
+    /// The content at that offset.
     pub content: Content,
 }
 
-/// What lies at some place of a log.
+/// A record or an anomaly in a WAL.
 #[derive(Debug)]
 pub enum Content {
-    /// The head of a segment: whose log it is, and what came before.
+    /// A segment header: the owner of the log, and its state before this segment.
     Segment {
         /// The log format.
         format: u32,
@@ -41,7 +41,7 @@ pub enum Content {
         /// The vote before this segment.
         vote: Option<Vote>,
     },
-    /// The head of a batch.
+    /// A batch header.
     Batch {
         /// This segment was durable up to here when the batch was written.
         synced: u64,
@@ -50,14 +50,14 @@ pub enum Content {
     Entry {
         /// Its position.
         id: LogId,
-        /// What its payload is.
+        /// The payload type.
         kind: EntryKind,
         /// Its payload, encoded.
         payload: Bytes,
     },
     /// A vote.
     Vote(Vote),
-    /// Entries behind this one are gone.
+    /// Entries after this one are gone.
     Truncate(Option<LogId>),
     /// Entries up to this one are no longer needed.
     Purge(LogId),
@@ -65,42 +65,42 @@ pub enum Content {
     Committed(Option<LogId>),
     /// The end of a segment that has a successor.
     Seal,
-    /// Bytes that were synced, and are not what was written.
-    Damage {
-        /// How many, as far as can be told.
+    /// Synced bytes that differ from what was written.
+    Corruption {
+        /// The estimated length.
         bytes: u64,
-        /// What is wrong.
-        what: String,
+        /// The reason.
+        reason: String,
     },
-    /// What a crash left unfinished; the next start cuts it.
+    /// An incomplete write from a crash; recovery truncates it.
     TornTail {
-        /// How many bytes.
+        /// The length.
         bytes: u64,
-        /// Why the first of them is no record.
-        what: String,
+        /// The reason that these bytes are not a valid record.
+        reason: String,
     },
-    /// This segment is not there, though earlier and later ones are.
+    /// This segment is missing, though earlier and later ones exist.
     Missing,
     /// This segment cannot be read at all.
     Unreadable(io::Error),
 }
 
-/// What an entry's payload is.
+/// The type of an entry's payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EntryKind {
     /// Empty.
     Blank,
     /// An encoded `holdfast_proto::command::Batch`.
     Commands,
-    /// An encoded [`Membership`](crate::Membership).
+    /// An encoded [`Membership`](crate::types::entry::Membership).
     Membership,
 }
 
-/// An iterator over everything in a log folder, in order.
+/// An iterator over everything in a log directory, in order.
 pub struct Dump<'a> {
     fs: &'a dyn WalFs,
     sequences: Vec<u32>,
-    /// The segment being read, as a place in `sequences`, and where in it; `None` before it is loaded.
+    /// The index in `sequences` of the current segment. `at` is the offset in it; `None` before it is loaded.
     current: usize,
     at: Option<usize>,
     bytes: Vec<u8>,
@@ -109,7 +109,7 @@ pub struct Dump<'a> {
 }
 
 /// Starts reading.
-pub fn read(fs: &dyn WalFs) -> Result<Dump<'_>, LogError> {
+pub fn read(fs: &dyn WalFs) -> Result<Dump<'_>, WalError> {
     let sequences = recover::sequences(fs)?;
     Ok(Dump {
         fs,
@@ -148,8 +148,8 @@ impl Iterator for Dump<'_> {
                         content,
                     });
                 }
-                Err(bad) => {
-                    if let Some(item) = self.pass(sequence, at, bad) {
+                Err(frame_error) => {
+                    if let Some(item) = self.pass(sequence, at, frame_error) {
                         return Some(item);
                     }
                 }
@@ -159,7 +159,7 @@ impl Iterator for Dump<'_> {
 }
 
 impl Dump<'_> {
-    /// Loads the current segment; `Some` when there is something to say about it.
+    /// Loads the current segment. Returns an item if it is unreadable or an earlier one is missing.
     fn load(&mut self, sequence: u32) -> Option<Item> {
         if let Some(expected) = self.expected
             && expected < sequence
@@ -180,7 +180,7 @@ impl Dump<'_> {
             Err(error) => {
                 self.advance();
                 let error = match error {
-                    LogError::Io { source, .. } => source,
+                    WalError::Io { source, .. } => source,
                     other => io::Error::other(other),
                 };
                 Some(Item {
@@ -192,22 +192,22 @@ impl Dump<'_> {
         }
     }
 
-    /// Gets past a place without a frame: to the next frame, or to the next segment.
-    fn pass(&mut self, sequence: u32, at: usize, bad: Bad) -> Option<Item> {
+    /// Skips invalid bytes, up to the next frame or the next segment.
+    fn pass(&mut self, sequence: u32, at: usize, frame_error: FrameError) -> Option<Item> {
         let written = frame::written_end(&self.bytes);
         let is_proven =
-            frame::find_proof(&self.bytes, at, sequence).is_some() || self.is_followed();
+            frame::find_sync_proof(&self.bytes, at, sequence).is_some() || self.is_followed();
         let next = frame::find_frame(&self.bytes, at + 1, sequence);
         if written <= at && !is_proven {
             self.advance();
             return None;
         }
         let bytes = (next.unwrap_or(written).max(at) - at) as u64;
-        let what = bad.to_string();
+        let reason = frame_error.to_string();
         let content = if is_proven {
-            Content::Damage { bytes, what }
+            Content::Corruption { bytes, reason }
         } else {
-            Content::TornTail { bytes, what }
+            Content::TornTail { bytes, reason }
         };
         match next {
             Some(next) => self.at = Some(next),
@@ -220,14 +220,14 @@ impl Dump<'_> {
         })
     }
 
-    /// Whether a later segment was begun, which happens only after this one was synced to its end.
+    /// Returns whether a later segment was started, which happens only after this one was fully synced.
     fn is_followed(&self) -> bool {
         let mut bytes = Vec::new();
         self.sequences[self.current + 1..].iter().any(|&later| {
             let loaded = recover::load(self.fs, later, &mut bytes);
             loaded.is_ok()
                 && (frame::parse(&bytes, 0, later).is_ok()
-                    || frame::find_proof(&bytes, 0, later).is_some())
+                    || frame::find_sync_proof(&bytes, 0, later).is_some())
         })
     }
 
@@ -243,9 +243,9 @@ fn content(found: &Frame<'_>) -> Content {
         kind,
         payload: Bytes::copy_from_slice(found.payload),
     };
-    let unreadable = || Content::Damage {
+    let unreadable = || Content::Corruption {
         bytes: found.size() as u64,
-        what: "a record cannot be decoded".to_owned(),
+        reason: "a record cannot be decoded".to_owned(),
     };
     match found.kind {
         Kind::Segment => match Header::decode(found) {
@@ -253,21 +253,21 @@ fn content(found: &Frame<'_>) -> Content {
                 format,
                 cluster: cluster_id,
                 member: member_id,
-                standing,
+                log_state,
                 ..
             })) => Content::Segment {
                 format,
                 cluster_id,
                 member_id,
-                last: standing.last,
-                committed: standing.committed,
-                purged: standing.purged,
-                vote: standing.vote,
+                last: log_state.last,
+                committed: log_state.committed,
+                purged: log_state.purged,
+                vote: log_state.vote,
             },
             Ok(None) => unreadable(),
-            Err(format) => Content::Damage {
+            Err(format) => Content::Corruption {
                 bytes: found.size() as u64,
-                what: format!("log format {format} is not known"),
+                reason: format!("log format {format} is not known"),
             },
         },
         Kind::Batch => Content::Batch { synced: found.term },

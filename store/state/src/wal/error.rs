@@ -1,41 +1,41 @@
-//! Why the log could not be opened, read or written.
+//! WAL errors.
 
 use std::{fmt, io};
 
-/// A fault of the log. It stops the node.
+/// A WAL error. It stops the node.
 #[derive(Debug, thiserror::Error)]
-pub enum LogError {
-    /// The file system refused.
+pub enum WalError {
+    /// An I/O error.
     #[error(
-        "cannot {doing} {file}; look at the disk and at the kernel's log (dmesg), then start the node again"
+        "cannot {operation} {file}; check the disk and the kernel log (dmesg), then restart the node"
     )]
     Io {
-        /// What was attempted.
-        doing: &'static str,
-        /// On which file.
+        /// The operation that failed.
+        operation: &'static str,
+        /// The file.
         file: String,
-        /// What the file system said.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
-    /// Bytes that were synced are not what was written.
+    /// Synced data is corrupt.
     #[error(
-        "the raft log is damaged in {file} at byte {offset}: {what}. This part was synced, so entries that were \
-         acknowledged may be lost with it; nothing was changed. Look at it with `holdfast dump`, then remove \
-         this member from the cluster and add it again with an empty data folder, or restore from a snapshot"
+        "the raft log is corrupt in {file} at byte {offset}: {reason}. This part was synced, so entries that were \
+         acknowledged may be lost with it; nothing was changed. Inspect it with `holdfast dump`, then remove \
+         this member from the cluster and add it again with an empty data directory, or restore from a snapshot"
     )]
-    Damaged {
+    Corrupt {
         /// The segment.
         file: String,
-        /// The place in the segment.
+        /// The offset in the segment.
         offset: u64,
-        /// What is wrong there.
-        what: String,
+        /// The reason.
+        reason: String,
     },
     /// A segment is gone.
     #[error(
         "the raft log is incomplete: {file} is missing, and its entries are still needed. Put it back. Otherwise keep \
-         this data folder, and either replace this member with one in a new folder, or restore from a snapshot"
+         this data directory, and either replace this member with one in a new directory, or restore from a snapshot"
     )]
     Missing {
         /// The segment.
@@ -43,22 +43,22 @@ pub enum LogError {
     },
     /// A newer version wrote the log.
     #[error(
-        "{file} has log format {found}, this version knows up to {known}: start the newer version again"
+        "{file} has log format {found}, this version supports up to {known}: start the newer version again"
     )]
     NewerFormat {
         /// The segment.
         file: String,
         /// Its format.
         found: u32,
-        /// The newest format known.
+        /// The latest format known.
         known: u32,
     },
     /// The log belongs to another member or cluster.
     #[error(
         "{file} belongs to member {found_member:x} of cluster {found_cluster:x}, but this is member {member:x} of \
-         cluster {cluster:x}: wrong data folder, or changed cluster flags"
+         cluster {cluster:x}: wrong data directory, or changed cluster flags"
     )]
-    Foreign {
+    IdMismatch {
         /// The segment.
         file: String,
         /// The cluster in its header.
@@ -72,30 +72,30 @@ pub enum LogError {
     },
     /// An entry is not in the log: purged, truncated or not appended yet.
     #[error("entry {index} is not in the log, which begins with {first} and ends before {end}")]
-    Absent {
-        /// What was asked for.
+    Unavailable {
+        /// The requested index.
         index: u64,
-        /// The first entry there is.
+        /// The first available index.
         first: u64,
-        /// One behind the last entry.
+        /// One past the last available index.
         end: u64,
     },
-    /// An earlier write failed; the log takes no more.
+    /// An earlier write failed; the WAL accepts no more.
     #[error("the raft log stopped after an earlier error")]
     Stopped(#[source] io::Error),
 }
 
-/// The end of the log that a crash left unfinished, and that was cut. Nothing in it was ever acknowledged.
+/// An incomplete write at the end of the WAL, which recovery truncated. Nothing in it was ever acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TornTail {
     /// The segment.
     pub file: String,
-    /// Where it was cut.
+    /// The offset of the truncation.
     pub offset: u64,
-    /// How many bytes were dropped.
+    /// The number of bytes dropped.
     pub bytes: u64,
-    /// Why the first of them is no record.
-    pub what: String,
+    /// The reason that these bytes are not a valid record.
+    pub reason: String,
 }
 
 impl fmt::Display for TornTail {
@@ -104,11 +104,11 @@ impl fmt::Display for TornTail {
             file,
             offset,
             bytes,
-            what,
+            reason,
         } = self;
         write!(
             formatter,
-            "cut {bytes} unfinished bytes off {file} at byte {offset}: {what}"
+            "truncated a torn tail of {bytes} bytes from {file} at byte {offset}: {reason}"
         )
     }
 }

@@ -1,4 +1,4 @@
-//! The frame: how one record lies in a segment, and how to tell it from anything else.
+//! Frames: the encoding and validation of one record in a segment.
 //!
 //! ```text
 //! len u32 | crc32c u32 | kind u8 | epoch u32 | index u64 | term u64 | payload
@@ -14,20 +14,20 @@ use crate::types::entry::{Entry, LogId, Membership, Payload, Vote};
 
 /// Length and checksum.
 const PREFIX: usize = 8;
-/// A frame without its payload.
-pub(super) const HEAD: usize = PREFIX + 1 + 4 + 8 + 8;
-/// What an entry may carry at most: far above any request, and safely inside a `u32`.
+/// The size of a frame without its payload.
+pub(super) const HEADER_BYTES: usize = PREFIX + 1 + 4 + 8 + 8;
+/// The maximum payload of an entry: far above any request, and safely inside a `u32`.
 pub(super) const MAX_PAYLOAD: usize = 1 << 30;
-/// No log gets that far. So numbers computed from a smaller index fit into 64 bits.
+/// An index that no log reaches. Arithmetic on smaller indexes cannot overflow.
 pub(super) const MAX_INDEX: u64 = u64::MAX >> 1;
 
-/// What a frame is. The numbers are on disk: never reuse one.
+/// The frame type. The discriminants are stored on disk: never reuse one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum Kind {
     /// First in each segment: identity, and the state before it.
     Segment = 1,
-    /// Before each batch. Index: its own offset. Term: up to where this segment is known to be synced.
+    /// Starts each batch. Index: its own offset. Term: the offset up to which this segment is known to be synced.
     Batch = 2,
     /// An entry that does nothing.
     Blank = 3,
@@ -35,7 +35,7 @@ pub(super) enum Kind {
     Commands = 4,
     /// An entry that changes the membership.
     Membership = 5,
-    /// A vote. Term: voted in. Index: for whom.
+    /// A vote. Term: the term of the vote. Index: the candidate.
     Vote = 6,
     /// Entries above this id are gone; with an empty payload, all are.
     Truncate = 7,
@@ -74,9 +74,9 @@ pub(super) struct Frame<'a> {
     pub(super) payload: &'a [u8],
 }
 
-/// Why there is no frame at some place.
+/// The reason that there is no valid frame at an offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Bad {
+pub(super) enum FrameError {
     #[error("nothing is written there")]
     Unwritten,
     #[error("a frame of {0} bytes does not fit into the file")]
@@ -92,7 +92,7 @@ pub(super) enum Bad {
 impl Frame<'_> {
     /// Its size on disk.
     pub(super) fn size(&self) -> usize {
-        HEAD + self.payload.len()
+        HEADER_BYTES + self.payload.len()
     }
 
     pub(super) fn id(&self) -> LogId {
@@ -106,7 +106,7 @@ impl Frame<'_> {
         matches!(self.kind, Kind::Blank | Kind::Commands | Kind::Membership)
     }
 
-    /// The entry, its payload copied. `None`: the frame is no entry, or its membership cannot be read.
+    /// Copies the frame into an entry. Returns `None` if it is not an entry or its membership cannot be decoded.
     pub(super) fn to_entry(self) -> Option<Entry> {
         let payload = match self.kind {
             Kind::Blank => Payload::Blank,
@@ -130,19 +130,19 @@ impl Frame<'_> {
         })
     }
 
-    /// The id of a frame that may also say "none".
+    /// Decodes the optional log id of a frame.
     pub(super) fn to_optional_id(self) -> Option<LogId> {
         (!self.payload.is_empty()).then(|| self.id())
     }
 }
 
-/// A buffer that grew beyond this is given back.
-const BUFFER_KEPT: usize = 8 << 20;
+/// A buffer that grew beyond this is shrunk.
+const MAX_BUFFER_BYTES: usize = 8 << 20;
 
 const VOTED: u8 = 1;
 const GRANTED: u8 = 2;
 
-/// Appends frames to the buffer of one write. Only whole blocks are written, so the buffer begins with the bytes that
+/// Appends frames to the buffer of one write. Only whole blocks are written, so the buffer starts with the bytes that
 /// the first block already holds.
 #[derive(Default)]
 pub(super) struct Writer {
@@ -153,15 +153,15 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    /// Continues in a block that already holds these bytes, and forgets everything else.
-    pub(super) fn begin_behind(&mut self, held: &[u8]) {
-        debug_assert!(held.len() < BLOCK, "a whole block is not begun");
+    /// Resets the buffer to the bytes of a partly filled block.
+    pub(super) fn reset_to(&mut self, held: &[u8]) {
+        debug_assert!(held.len() < BLOCK, "the block must be partly filled");
         self.bytes.truncate(0);
         self.bytes.extend_from_slice(held);
         self.held = held.len();
     }
 
-    /// Forgets the frames that were not written.
+    /// Discards the frames that were not written.
     pub(super) fn rewind(&mut self) {
         self.bytes.truncate(self.held);
     }
@@ -171,25 +171,25 @@ impl Writer {
         self.bytes.len() - self.held
     }
 
-    /// The blocks to write, and how many of their first bytes are on the disk already.
+    /// Returns the number of leading bytes that are already on disk, and the blocks to write.
     pub(super) fn blocks(&mut self) -> (usize, &[u8]) {
         self.bytes.pad();
         (self.held, &self.bytes)
     }
 
-    /// Continues behind `len` bytes of frames, which [`Writer::blocks`] returned and which are written now.
+    /// Advances past `len` bytes of frames from [`Writer::blocks`], after they were written.
     pub(super) fn written(&mut self, len: usize) {
         let end = self.held + len;
         self.bytes.truncate(end);
         self.held = end % BLOCK;
-        self.bytes.keep_from(end - self.held, BUFFER_KEPT);
+        self.bytes.keep_from(end - self.held, MAX_BUFFER_BYTES);
     }
 
     pub(super) fn frame(&mut self, kind: Kind, index: u64, term: u64, payload: &[u8]) {
         let start = self.bytes.len();
-        let len = u32::try_from(HEAD - PREFIX + payload.len())
+        let len = u32::try_from(HEADER_BYTES - PREFIX + payload.len())
             .expect("payloads are bounded by MAX_PAYLOAD");
-        let mut head = [0; HEAD];
+        let mut head = [0; HEADER_BYTES];
         head[..4].copy_from_slice(&len.to_le_bytes());
         head[8] = kind as u8;
         head[9..13].copy_from_slice(&self.epoch.to_le_bytes());
@@ -234,43 +234,43 @@ pub(super) fn size_at(bytes: &[u8], at: usize) -> Option<usize> {
 }
 
 /// Reads the frame at `at`.
-pub(super) fn parse(bytes: &[u8], at: usize, epoch: u32) -> Result<Frame<'_>, Bad> {
+pub(super) fn parse(bytes: &[u8], at: usize, epoch: u32) -> Result<Frame<'_>, FrameError> {
     let rest = bytes.get(at..).unwrap_or_default();
     let Some(size) = size_at(rest, 0) else {
         return Err(if is_zero(rest) {
-            Bad::Unwritten
+            FrameError::Unwritten
         } else {
-            Bad::Length(0)
+            FrameError::Length(0)
         });
     };
     if size == PREFIX {
-        return Err(Bad::Unwritten);
+        return Err(FrameError::Unwritten);
     }
-    if size < HEAD || size > rest.len() {
-        return Err(Bad::Length(u32_at(rest, 0).unwrap_or(0)));
+    if size < HEADER_BYTES || size > rest.len() {
+        return Err(FrameError::Length(u32_at(rest, 0).unwrap_or(0)));
     }
     let frame = &rest[..size];
     if u32_at(frame, 4) != Some(checksum(frame)) {
-        return Err(Bad::Checksum);
+        return Err(FrameError::Checksum);
     }
     let found = u32_at(frame, 9).unwrap_or(0);
     if found != epoch {
-        return Err(Bad::Epoch(found));
+        return Err(FrameError::Epoch(found));
     }
-    let kind = Kind::from_byte(frame[8]).ok_or(Bad::Kind(frame[8]))?;
+    let kind = Kind::from_byte(frame[8]).ok_or(FrameError::Kind(frame[8]))?;
     Ok(Frame {
         kind,
         index: u64_at(frame, 13),
         term: u64_at(frame, 21),
-        payload: &frame[HEAD..],
+        payload: &frame[HEADER_BYTES..],
     })
 }
 
-/// Finds the first batch header behind `from` that proves that bytes above `from` were synced. It states its own
+/// Finds the first batch header after `from` that proves that bytes above `from` were synced. It states its own
 /// offset, so bytes that merely look like one (a copy inside some value) do not count.
-pub(super) fn find_proof(bytes: &[u8], from: usize, epoch: u32) -> Option<usize> {
-    // A header may end in zeros, so only its start must lie before the end of the written bytes.
-    let end = written_end(bytes).min((bytes.len() + 1).saturating_sub(HEAD));
+pub(super) fn find_sync_proof(bytes: &[u8], from: usize, epoch: u32) -> Option<usize> {
+    // A header may end in zeros, so only its start must are before the end of the written bytes.
+    let end = written_end(bytes).min((bytes.len() + 1).saturating_sub(HEADER_BYTES));
     for at in from..end {
         if bytes[at + 8] == Kind::Batch as u8
             && let Ok(frame) = parse(bytes, at, epoch)
@@ -284,14 +284,14 @@ pub(super) fn find_proof(bytes: &[u8], from: usize, epoch: u32) -> Option<usize>
     None
 }
 
-/// Finds the next frame of any kind from `from` on: how the dump gets past damage.
+/// Finds the next frame of any kind from `from` on. The dump uses this to skip corruption.
 pub(super) fn find_frame(bytes: &[u8], from: usize, epoch: u32) -> Option<usize> {
     let epoch_bytes = epoch.to_le_bytes();
-    let end = written_end(bytes).min((bytes.len() + 1).saturating_sub(HEAD));
+    let end = written_end(bytes).min((bytes.len() + 1).saturating_sub(HEADER_BYTES));
     (from..end).find(|&at| bytes[at + 9..at + 13] == epoch_bytes && parse(bytes, at, epoch).is_ok())
 }
 
-/// Where written bytes end: one behind the last that is not zero.
+/// Returns the offset after the last nonzero byte.
 pub(super) fn written_end(bytes: &[u8]) -> usize {
     const PAGE: usize = 4096;
     let mut end = bytes.len();
@@ -306,7 +306,7 @@ pub(super) fn written_end(bytes: &[u8]) -> usize {
 }
 
 fn is_zero(bytes: &[u8]) -> bool {
-    // The C library compares quickly in any build. A loop of our own is quick only in a fully optimised one.
+    // `memcmp` is fast in any build; a hand-written loop only in a fully optimized one.
     static ZEROS: [u8; 4096] = [0; 4096];
     bytes
         .chunks(ZEROS.len())
@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_is_noticed() {
+    fn every_flipped_bit_is_detected() {
         let bytes = written(b"payload");
         for bit in 0..bytes.len() * 8 {
             let mut flipped = bytes.clone();
@@ -385,7 +385,10 @@ mod tests {
 
     #[test]
     fn a_frame_of_another_epoch_does_not_verify() {
-        assert_eq!(parse(&written(b""), 0, 8).unwrap_err(), Bad::Epoch(7));
+        assert_eq!(
+            parse(&written(b""), 0, 8).unwrap_err(),
+            FrameError::Epoch(7)
+        );
     }
 
     #[test]
@@ -419,9 +422,9 @@ mod tests {
         writer.frame(Kind::Batch, 100, 100, &[]);
         let mut bytes = vec![0; 100];
         bytes.extend_from_slice(&writer.bytes);
-        assert_eq!(find_proof(&bytes, 10, 0), Some(100));
+        assert_eq!(find_sync_proof(&bytes, 10, 0), Some(100));
         bytes.insert(50, 1);
-        assert_eq!(find_proof(&bytes, 10, 0), None);
+        assert_eq!(find_sync_proof(&bytes, 10, 0), None);
     }
 
     #[test]

@@ -1,7 +1,7 @@
-//! Makes the next segment ahead of need and removes purged ones, so that no append waits for either.
+//! Preallocates the next segment and removes purged ones, so that no append waits for either.
 //!
-//! A thread of its own does this ([`Shared::run_keeper`]). Without that thread the worker does it between batches,
-//! which is what the simulation wants.
+//! This runs on its own thread ([`Shared::run_preallocator`]). Without that thread, as in the simulation, the worker
+//! does it between batches.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
-use super::segment::{self, Blank};
+use super::segment::{self, EmptySegment};
 use super::state::Shared;
 
-/// How long to wait on a full disk before making a segment is tried again.
-const FULL_DISK_PAUSE: Duration = Duration::from_millis(200);
+/// The delay before preallocation is retried on a full disk.
+const FULL_DISK_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Default)]
-pub(super) struct Keeper {
+pub(super) struct Preallocator {
     work: Mutex<Work>,
     changed: Condvar,
     stop: AtomicBool,
@@ -25,50 +25,50 @@ pub(super) struct Keeper {
 #[derive(Default)]
 struct Work {
     has_thread: bool,
-    /// The segment to make, with its size.
+    /// The segment to create, with its size.
     wanted: Option<(u32, u64)>,
-    /// The segment that could not be made because the disk is full.
+    /// The segment that could not be created because the disk is full.
     failed: Option<(u32, u64)>,
-    /// The segment that is being made.
-    making: Option<u32>,
-    ready: Option<Blank>,
+    /// The segment that is being created.
+    creating: Option<u32>,
+    ready: Option<EmptySegment>,
     /// The worker has no segment to write to, and the disk has no space for one.
-    is_starved: bool,
+    is_waiting_for_space: bool,
     /// Purged segments to remove, oldest first. One that cannot be removed is left to the next start.
     purged: Vec<u32>,
 }
 
-impl Keeper {
-    /// Hands in a segment that was found ready at the start.
-    pub(super) fn offer(&self, blank: Blank) {
-        self.work.lock().ready = Some(blank);
+impl Preallocator {
+    /// Adds a preallocated segment that recovery found.
+    pub(super) fn offer(&self, empty: EmptySegment) {
+        self.work.lock().ready = Some(empty);
     }
 
-    /// Says whether a thread runs [`Shared::run_keeper`], or is about to.
+    /// Sets whether a thread runs [`Shared::run_preallocator`], or is about to.
     pub(super) fn set_thread(&self, has_thread: bool) {
         self.work.lock().has_thread = has_thread;
     }
 
-    /// Asks for a segment, unless it is there.
-    pub(super) fn want(&self, sequence: u32, size: u64) {
+    /// Requests a segment, unless it is ready.
+    pub(super) fn request(&self, sequence: u32, size: u64) {
         let mut work = self.work.lock();
         if work
             .ready
             .as_ref()
-            .is_none_or(|blank| blank.sequence != sequence)
+            .is_none_or(|empty| empty.sequence != sequence)
         {
             work.wanted = Some((sequence, size));
             self.changed.notify_all();
         }
     }
 
-    /// Whether the segment after the one being written is there.
+    /// Returns whether the segment after the active one is ready.
     pub(super) fn is_ready(&self) -> bool {
         self.work.lock().ready.is_some()
     }
 
-    pub(super) fn is_starved(&self) -> bool {
-        self.work.lock().is_starved
+    pub(super) fn is_waiting_for_space(&self) -> bool {
+        self.work.lock().is_waiting_for_space
     }
 
     pub(super) fn remove(&self, purged: impl Iterator<Item = u32>) {
@@ -83,8 +83,8 @@ impl Keeper {
         self.changed.notify_all();
     }
 
-    /// Makes the threads that wait for space look again.
-    pub(super) fn hurry(&self) {
+    /// Wakes the threads that wait for disk space.
+    pub(super) fn wake(&self) {
         self.changed.notify_all();
     }
 
@@ -94,103 +94,113 @@ impl Keeper {
 }
 
 impl Shared {
-    /// Takes the segment; makes it now if it is not there yet, or is too small.
+    /// Takes the preallocated segment, or creates it if it is not ready or too small.
     ///
-    /// With `waits`, waits while the disk is full, unless the log is closed: queued changes can be written later
-    /// without any loss, but a log that failed would take the node down.
-    pub(super) fn take_segment(&self, sequence: u32, size: u64, waits: bool) -> io::Result<Blank> {
+    /// With `waits`, blocks while the disk is full, unless the WAL is closed: queued changes can be written later
+    /// without loss, whereas a failed WAL would stop the node.
+    pub(super) fn take_segment(
+        &self,
+        sequence: u32,
+        size: u64,
+        waits: bool,
+    ) -> io::Result<EmptySegment> {
         loop {
             match self.try_take_segment(sequence, size) {
                 Err(error) if waits && is_full(&error) && !self.state.lock().is_closed => {
-                    let mut work = self.keeper.work.lock();
-                    work.is_starved = true;
-                    self.keeper.changed.wait_for(&mut work, FULL_DISK_PAUSE);
+                    let mut work = self.preallocator.work.lock();
+                    work.is_waiting_for_space = true;
+                    self.preallocator
+                        .changed
+                        .wait_for(&mut work, FULL_DISK_RETRY_INTERVAL);
                 }
                 taken => {
-                    self.keeper.work.lock().is_starved = false;
+                    self.preallocator.work.lock().is_waiting_for_space = false;
                     return taken;
                 }
             }
         }
     }
 
-    fn try_take_segment(&self, sequence: u32, size: u64) -> io::Result<Blank> {
-        let mut work = self.keeper.work.lock();
-        while work.making == Some(sequence) {
-            self.keeper.changed.wait(&mut work);
+    fn try_take_segment(&self, sequence: u32, size: u64) -> io::Result<EmptySegment> {
+        let mut work = self.preallocator.work.lock();
+        while work.creating == Some(sequence) {
+            self.preallocator.changed.wait(&mut work);
         }
         work.wanted.take_if(|(wanted, _)| *wanted == sequence);
         work.failed.take_if(|(failed, _)| *failed == sequence);
-        let ready = work.ready.take_if(|blank| blank.sequence == sequence);
-        if let Some(blank) = ready.filter(|blank| blank.size >= size) {
-            return Ok(blank);
+        let ready = work.ready.take_if(|empty| empty.sequence == sequence);
+        if let Some(empty) = ready.filter(|empty| empty.size >= size) {
+            return Ok(empty);
         }
         drop(work);
         segment::prepare(&*self.fs, sequence, size, &AtomicBool::new(false))
     }
 
-    /// Does the work that was asked for, unless a thread does it.
-    pub(super) fn keep(&self) {
-        if !self.keeper.work.lock().has_thread {
-            while self.keep_step() {}
+    /// Does the pending work, unless the background thread is running.
+    pub(super) fn preallocate_inline(&self) {
+        if !self.preallocator.work.lock().has_thread {
+            while self.preallocate_step() {}
         }
     }
 
-    /// Does the work that is asked for until [`Keeper::stop`].
-    pub(super) fn run_keeper(&self) {
+    /// Does pending work until [`Preallocator::stop`].
+    pub(super) fn run_preallocator(&self) {
         loop {
-            while self.keep_step() {}
-            let mut work = self.keeper.work.lock();
+            while self.preallocate_step() {}
+            let mut work = self.preallocator.work.lock();
             if work.failed.is_some() {
                 // There may be space again soon. Try again before the worker needs the segment.
-                self.keeper.changed.wait_for(&mut work, FULL_DISK_PAUSE);
-                // If the worker has made it meanwhile, `failed` is empty: a segment in use must not be made again.
+                self.preallocator
+                    .changed
+                    .wait_for(&mut work, FULL_DISK_RETRY_INTERVAL);
+                // If the worker has created it meanwhile, `failed` is empty: a segment in use must not be recreated.
                 work.wanted = work.wanted.or(work.failed);
                 work.failed = None;
             }
-            while work.wanted.is_none() && work.purged.is_empty() && !self.keeper.is_stopped() {
-                self.keeper.changed.wait(&mut work);
+            while work.wanted.is_none() && work.purged.is_empty() && !self.preallocator.is_stopped()
+            {
+                self.preallocator.changed.wait(&mut work);
             }
-            if self.keeper.is_stopped() {
+            if self.preallocator.is_stopped() {
                 work.has_thread = false;
                 return;
             }
         }
     }
 
-    fn keep_step(&self) -> bool {
-        let mut work = self.keeper.work.lock();
-        if self.keeper.is_stopped() {
+    fn preallocate_step(&self) -> bool {
+        let mut work = self.preallocator.work.lock();
+        if self.preallocator.is_stopped() {
             return false;
         }
         if let Some((sequence, size)) = work.wanted.take() {
-            work.making = Some(sequence);
+            work.creating = Some(sequence);
             drop(work);
-            let made = segment::prepare(&*self.fs, sequence, size, &self.keeper.stop);
-            let mut work = self.keeper.work.lock();
-            work.making = None;
-            // A failure shows when the segment is needed: the worker then makes it itself, or fails loudly.
-            match made {
-                Ok(blank) => work.ready = Some(blank),
+            let created = segment::prepare(&*self.fs, sequence, size, &self.preallocator.stop);
+            let mut work = self.preallocator.work.lock();
+            work.creating = None;
+            // A failure surfaces when the segment is needed: the worker then creates it itself, or fails.
+            match created {
+                Ok(empty) => work.ready = Some(empty),
                 Err(error) if is_full(&error) && work.has_thread => {
                     work.failed = Some((sequence, size));
                 }
                 Err(_) => {}
             }
-            self.keeper.changed.notify_all();
+            self.preallocator.changed.notify_all();
             return true;
         }
         let purged = std::mem::take(&mut work.purged);
         drop(work);
         for sequence in &purged {
-            // What cannot be removed wastes space only; the next start tries again.
+            // A failed removal only wastes space; the next start retries it.
             let _ = self.fs.remove(&segment::name(*sequence));
         }
         !purged.is_empty()
     }
 }
 
-/// Whether an error says that the disk or this user's quota is full.
+/// Returns whether an error means that the disk or the user's quota is full.
 fn is_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),

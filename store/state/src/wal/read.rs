@@ -1,34 +1,34 @@
-//! Reading entries: the newest from memory, older ones from their segments, each checked again.
+//! Reads entries: the latest from memory, older ones from their segments, with checksums verified.
 
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::error::LogError;
+use super::error::WalError;
 use super::state::{State, payload_size};
-use super::{Log, frame, segment};
+use super::{Wal, frame, segment};
 use crate::fs::WalFile;
 use crate::types::entry::{Entry, LogId};
 
-/// How much is read from a segment at once.
-const CHUNK: usize = 1 << 20;
-/// How much is read behind the start of the last frame wanted, whose length is not known yet.
-const GUESS: usize = 16 << 10;
-/// How many places are copied at once while the lock is held.
-const PLACES: u64 = 4096;
+/// The maximum size of one read from a segment.
+const MAX_READ_BYTES: usize = 1 << 20;
+/// Bytes to read past the start of the last requested frame, whose length is not known yet.
+const LAST_FRAME_ESTIMATE: usize = 16 << 10;
+/// The maximum number of locations copied per lock acquisition.
+const MAX_LOCATIONS_PER_LOCK: u64 = 4096;
 
-/// Entries of one segment that follow each other.
-struct Stretch {
+/// Consecutive entries of one segment.
+struct SegmentRun {
     sequence: u32,
     file: Arc<dyn WalFile>,
     first: u64,
     offsets: Vec<u32>,
 }
 
-impl Log {
-    /// The entries of `range`, all of them or an error; fewer only if their payloads together would exceed
-    /// `max_bytes`, and then at least one.
-    pub fn entries(&self, range: Range<u64>, max_bytes: usize) -> Result<Vec<Entry>, LogError> {
-        let mut found = Found {
+impl Wal {
+    /// Returns all entries of `range`, or an error. Returns fewer, but at least one, only if their payloads would
+    /// exceed `max_bytes`.
+    pub fn entries(&self, range: Range<u64>, max_bytes: usize) -> Result<Vec<Entry>, WalError> {
+        let mut found = Collector {
             entries: Vec::new(),
             bytes: 0,
             max_bytes,
@@ -36,7 +36,7 @@ impl Log {
         let mut truncations = None;
         while range.start + (found.entries.len() as u64) < range.end {
             let next = range.start + found.entries.len() as u64;
-            let stretch = {
+            let run = {
                 let state = self.shared.state.lock();
                 // Entries read before and after a truncation may not belong together.
                 if *truncations.get_or_insert(state.truncations) != state.truncations {
@@ -56,14 +56,20 @@ impl Log {
                     }
                     return Ok(found.entries);
                 }
-                state.stretch(next, range.end.min(state.tail_first()).min(next + PLACES))
+                state.run(
+                    next,
+                    range
+                        .end
+                        .min(state.tail_first())
+                        .min(next + MAX_LOCATIONS_PER_LOCK),
+                )
             };
-            // A segment is removed only after its entries, so this does not happen. If it did, an error would be better
-            // than a short answer.
-            let stretch = stretch.map_err(|sequence| LogError::Missing {
+            // A segment is removed only after its entries, so this cannot happen. If it did, an error is better than a
+            // short read.
+            let run = run.map_err(|sequence| WalError::Missing {
                 file: self.shared.fs.describe(&segment::name(sequence)),
             })?;
-            if !self.read_stretch(&stretch, &mut found)? {
+            if !self.read_run(&run, &mut found)? {
                 break;
             }
         }
@@ -71,7 +77,7 @@ impl Log {
     }
 
     /// The id of an entry, or of the last purged one; `None` if there is no such entry.
-    pub fn entry_id(&self, index: u64) -> Result<Option<LogId>, LogError> {
+    pub fn entry_id(&self, index: u64) -> Result<Option<LogId>, WalError> {
         {
             let state = self.shared.state.lock();
             if let Some(id) = state.index.last().filter(|last| last.index == index) {
@@ -80,65 +86,57 @@ impl Log {
             if let Some(id) = state.index.purged().filter(|purged| purged.index == index) {
                 return Ok(Some(id));
             }
-            if state.index.place(index).is_none() {
+            if state.index.location(index).is_none() {
                 return Ok(None);
             }
         }
         match self.entries(index..index + 1, 0) {
             Ok(entries) => Ok(entries.first().map(|entry| entry.id)),
             // The entry was removed in between.
-            Err(LogError::Absent { .. }) => Ok(None),
+            Err(WalError::Unavailable { .. }) => Ok(None),
             Err(error) => Err(error),
         }
     }
 
     /// Reads entries of one segment; `false` when the limit is reached.
-    fn read_stretch(&self, stretch: &Stretch, found: &mut Found) -> Result<bool, LogError> {
+    fn read_run(&self, run: &SegmentRun, found: &mut Collector) -> Result<bool, WalError> {
         let mut buffer = Vec::new();
         let mut buffer_start = 0;
-        for (nth, &offset) in stretch.offsets.iter().enumerate() {
+        for (nth, &offset) in run.offsets.iter().enumerate() {
             let offset = offset as usize;
             let mut at = offset.saturating_sub(buffer_start);
-            let is_there = |buffer: &[u8], at: usize| {
+            let is_buffered = |buffer: &[u8], at: usize| {
                 frame::size_at(buffer, at).is_some_and(|size| at + size <= buffer.len())
             };
-            if !is_there(&buffer, at) {
-                let last = stretch.offsets[stretch.offsets.len() - 1] as usize;
+            if !is_buffered(&buffer, at) {
+                let last = run.offsets[run.offsets.len() - 1] as usize;
                 self.read(
-                    stretch,
+                    run,
                     offset,
-                    (last - offset + GUESS).min(CHUNK),
+                    (last - offset + LAST_FRAME_ESTIMATE).min(MAX_READ_BYTES),
                     &mut buffer,
                 )?;
                 let size = frame::size_at(&buffer, 0).unwrap_or(0);
-                if size > buffer.len() && size <= frame::HEAD + frame::MAX_PAYLOAD {
-                    self.read(stretch, offset, size, &mut buffer)?;
+                if size > buffer.len() && size <= frame::HEADER_BYTES + frame::MAX_PAYLOAD {
+                    self.read(run, offset, size, &mut buffer)?;
                 }
                 (buffer_start, at) = (offset, 0);
             }
-            let index = stretch.first + nth as u64;
-            let frame = match frame::parse(&buffer, at, stretch.sequence) {
+            let index = run.first + nth as u64;
+            let frame = match frame::parse(&buffer, at, run.sequence) {
                 Ok(frame) if frame.index == index && frame.is_entry() => frame,
                 Ok(_) => {
-                    return Err(self.damaged(
-                        stretch,
-                        offset,
-                        format!("entry {index} is not there"),
-                    ));
+                    return Err(self.corrupt(run, offset, format!("entry {index} is not there")));
                 }
-                Err(bad) => {
-                    return Err(self.damaged(stretch, offset, format!("entry {index}: {bad}")));
+                Err(frame_error) => {
+                    return Err(self.corrupt(run, offset, format!("entry {index}: {frame_error}")));
                 }
             };
             if found.is_full(frame.payload.len()) {
                 return Ok(false);
             }
             let Some(entry) = frame.to_entry() else {
-                return Err(self.damaged(
-                    stretch,
-                    offset,
-                    format!("entry {index} cannot be decoded"),
-                ));
+                return Err(self.corrupt(run, offset, format!("entry {index} cannot be decoded")));
             };
             found.add(|| frame.payload.len(), || entry);
         }
@@ -147,39 +145,39 @@ impl Log {
 
     fn read(
         &self,
-        stretch: &Stretch,
+        run: &SegmentRun,
         offset: usize,
         size: usize,
         buffer: &mut Vec<u8>,
-    ) -> Result<(), LogError> {
+    ) -> Result<(), WalError> {
         buffer.resize(size, 0);
-        let read = stretch
+        let read = run
             .file
             .read_at(offset as u64, buffer)
-            .map_err(|source| LogError::Io {
-                doing: "read",
-                file: self.shared.fs.describe(&segment::name(stretch.sequence)),
+            .map_err(|source| WalError::Io {
+                operation: "read",
+                file: self.shared.fs.describe(&segment::name(run.sequence)),
                 source,
             })?;
         buffer.truncate(read);
         Ok(())
     }
 
-    fn damaged(&self, stretch: &Stretch, offset: usize, what: String) -> LogError {
-        let file = self.shared.fs.describe(&segment::name(stretch.sequence));
-        LogError::Damaged {
+    fn corrupt(&self, run: &SegmentRun, offset: usize, reason: String) -> WalError {
+        let file = self.shared.fs.describe(&segment::name(run.sequence));
+        WalError::Corrupt {
             file,
             offset: offset as u64,
-            what,
+            reason,
         }
     }
 }
 
 impl State {
-    fn check(&self, index: u64) -> Result<(), LogError> {
-        match self.index.place(index) {
+    fn check(&self, index: u64) -> Result<(), WalError> {
+        match self.index.location(index) {
             Some(_) => Ok(()),
-            None => Err(LogError::Absent {
+            None => Err(WalError::Unavailable {
                 index,
                 first: self.index.first(),
                 end: self.index.end(),
@@ -187,17 +185,20 @@ impl State {
         }
     }
 
-    /// The entries from `first` up to `end` that lie in the same segment as the first; `Err` names a segment that
-    /// is not there.
-    fn stretch(&self, first: u64, end: u64) -> Result<Stretch, u32> {
-        let sequence = self.index.place(first).map_or(0, |place| place.sequence);
+    /// Returns the entries of `first..end` that are in the same segment as the first. `Err` is the number of a missing
+    /// segment.
+    fn run(&self, first: u64, end: u64) -> Result<SegmentRun, u32> {
+        let sequence = self
+            .index
+            .location(first)
+            .map_or(0, |location| location.sequence);
         let file = Arc::clone(&self.segment(sequence).ok_or(sequence)?.file);
-        let places = (first..end).map_while(|index| self.index.place(index));
-        let offsets = places
-            .take_while(|place| place.sequence == sequence)
-            .map(|place| place.offset)
+        let locations = (first..end).map_while(|index| self.index.location(index));
+        let offsets = locations
+            .take_while(|location| location.sequence == sequence)
+            .map(|location| location.offset)
             .collect();
-        Ok(Stretch {
+        Ok(SegmentRun {
             sequence,
             file,
             first,
@@ -206,13 +207,13 @@ impl State {
     }
 }
 
-struct Found {
+struct Collector {
     entries: Vec<Entry>,
     bytes: usize,
     max_bytes: usize,
 }
 
-impl Found {
+impl Collector {
     fn clear(&mut self) {
         self.entries.clear();
         self.bytes = 0;
@@ -222,7 +223,7 @@ impl Found {
         !self.entries.is_empty() && self.bytes + size > self.max_bytes
     }
 
-    /// Takes an entry, unless that would exceed the limit.
+    /// Adds an entry, unless that would exceed the limit.
     fn add(&mut self, size: impl FnOnce() -> usize, entry: impl FnOnce() -> Entry) -> bool {
         let size = size();
         if self.is_full(size) {

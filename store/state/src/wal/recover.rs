@@ -1,40 +1,40 @@
-//! Reads the log back. Cuts what a crash tore; fails if anything is missing or damaged that was synced.
+//! WAL recovery. Truncates a torn tail; fails if any synced data is missing or corrupt.
 //!
-//! A power cut may keep any subset of what was not synced, so a bad frame alone proves nothing. It is damage if
-//! something later proves that these bytes were synced: a batch header that says so, a later segment, or the
-//! length the file once had. Otherwise it is the torn end of the log; nothing behind it was ever acknowledged.
+//! A power failure may keep any subset of unsynced data, so a bad frame alone proves nothing. It is corruption if
+//! something later proves that these bytes were synced: a batch header, a later segment, or the original length of the
+//! file. Otherwise it is a torn tail, and nothing after it was ever acknowledged.
 
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use super::LogOptions;
-use super::error::{LogError, TornTail};
-use super::frame::{self, Bad, Kind, MAX_INDEX};
-use super::index::{Index, Place};
-use super::segment::{self, Blank, FORMAT, Header, Standing};
-use super::writer::Active;
+use super::WalOptions;
+use super::error::{TornTail, WalError};
+use super::frame::{self, FrameError, Kind, MAX_INDEX};
+use super::index::{Index, Location};
+use super::segment::{self, EmptySegment, FORMAT, Header, LogState};
+use super::writer::ActiveSegment;
 use crate::fs::{BLOCK, WalFile, WalFs};
 use crate::types::entry::Membership;
 
-/// What was found.
-pub(super) struct Found {
+/// The result of recovery.
+pub(super) struct RecoveredState {
     pub(super) index: Index,
-    pub(super) standing: Standing,
+    pub(super) log_state: LogState,
     /// All segments that are needed, the active one last, each with where its records end.
     pub(super) segments: Vec<(u32, Arc<dyn WalFile>, u64)>,
-    pub(super) active: Active,
-    pub(super) blank: Option<Blank>,
-    /// Segments that hold nothing that is needed.
+    pub(super) active: ActiveSegment,
+    pub(super) empty: Option<EmptySegment>,
+    /// Segments that are no longer needed.
     pub(super) leftover: Vec<u32>,
-    pub(super) cut: Option<TornTail>,
+    pub(super) torn_tail: Option<TornTail>,
 }
 
-/// Sequence numbers of all segments in a folder, in order.
-pub(super) fn sequences(fs: &dyn WalFs) -> Result<Vec<u32>, LogError> {
+/// Sequence numbers of all segments in a directory, in order.
+pub(super) fn sequences(fs: &dyn WalFs) -> Result<Vec<u32>, WalError> {
     let names = fs
         .list()
-        .map_err(|source| failed(fs, "list the folder of", 0, source))?;
+        .map_err(|source| failed(fs, "list the directory of", 0, source))?;
     let mut sequences: Vec<u32> = names
         .iter()
         .filter_map(|name| segment::parse_name(name))
@@ -43,15 +43,15 @@ pub(super) fn sequences(fs: &dyn WalFs) -> Result<Vec<u32>, LogError> {
     Ok(sequences)
 }
 
-/// Reads the log, and leaves it so that the next batch can be appended.
-pub(super) fn recover(fs: &dyn WalFs, options: &LogOptions) -> Result<Found, LogError> {
+/// Recovers the WAL and prepares it for the next append.
+pub(super) fn recover(fs: &dyn WalFs, options: &WalOptions) -> Result<RecoveredState, WalError> {
     remove_unfinished(fs)?;
     let sequences = sequences(fs)?;
     if sequences.is_empty() {
         return fresh(fs, options);
     }
-    // Removals of purged segments may have reached the disk in any order, so the log is the last run of numbers without
-    // a hole. Whether a segment before it is missing shows later, when the purged id is known.
+    // Removals of purged segments may have reached the disk in any order, so the log is the last contiguous run of
+    // numbers. Whether an earlier segment is missing is checked later, when the purged id is known.
     let start = (1..sequences.len())
         .rev()
         .find(|at| sequences[at - 1] + 1 != sequences[*at])
@@ -60,46 +60,46 @@ pub(super) fn recover(fs: &dyn WalFs, options: &LogOptions) -> Result<Found, Log
         fs,
         options,
         index: Index::default(),
-        standing: Standing::default(),
+        log_state: LogState::default(),
         knows_start: false,
         segments: Vec::new(),
         bytes: Vec::new(),
         unproven: None,
-        blanks: Vec::new(),
+        empty_segments: Vec::new(),
     };
     recovery.run(&sequences[..start], &sequences[start..])
 }
 
-/// A failed operation on a segment, or on the folder if `sequence` is 0.
-fn failed(fs: &dyn WalFs, doing: &'static str, sequence: u32, source: io::Error) -> LogError {
+/// Builds the error for a failed operation on a segment, or on the directory if `sequence` is 0.
+fn failed(fs: &dyn WalFs, operation: &'static str, sequence: u32, source: io::Error) -> WalError {
     let file = if sequence == 0 {
         String::new()
     } else {
         segment::name(sequence)
     };
-    LogError::Io {
-        doing,
+    WalError::Io {
+        operation,
         file: fs.describe(&file),
         source,
     }
 }
 
-fn damaged(fs: &dyn WalFs, sequence: u32, at: usize, what: String) -> LogError {
-    LogError::Damaged {
+fn corrupt(fs: &dyn WalFs, sequence: u32, at: usize, reason: String) -> WalError {
+    WalError::Corrupt {
         file: fs.describe(&segment::name(sequence)),
         offset: at as u64,
-        what,
+        reason,
     }
 }
 
-fn remove_unfinished(fs: &dyn WalFs) -> Result<(), LogError> {
+fn remove_unfinished(fs: &dyn WalFs) -> Result<(), WalError> {
     let names = fs
         .list()
-        .map_err(|source| failed(fs, "list the folder of", 0, source))?;
+        .map_err(|source| failed(fs, "list the directory of", 0, source))?;
     for name in names.iter().filter(|name| segment::is_unfinished(name)) {
         let remove = fs.remove(name);
-        remove.map_err(|source| LogError::Io {
-            doing: "remove",
+        remove.map_err(|source| WalError::Io {
+            operation: "remove",
             file: fs.describe(name),
             source,
         })?;
@@ -107,35 +107,35 @@ fn remove_unfinished(fs: &dyn WalFs) -> Result<(), LogError> {
     Ok(())
 }
 
-fn fresh(fs: &dyn WalFs, options: &LogOptions) -> Result<Found, LogError> {
-    let size = options.size_of(1);
-    let blank = segment::prepare(fs, 1, size, &AtomicBool::new(false));
-    let blank = blank.map_err(|source| failed(fs, "make", 1, source))?;
-    Ok(Found {
+fn fresh(fs: &dyn WalFs, options: &WalOptions) -> Result<RecoveredState, WalError> {
+    let size = options.segment_size(1);
+    let empty = segment::prepare(fs, 1, size, &AtomicBool::new(false));
+    let empty = empty.map_err(|source| failed(fs, "create", 1, source))?;
+    Ok(RecoveredState {
         index: Index::default(),
-        standing: Standing::default(),
-        segments: vec![(1, Arc::clone(&blank.file), 0)],
-        active: blank.into(),
-        blank: None,
+        log_state: LogState::default(),
+        segments: vec![(1, Arc::clone(&empty.file), 0)],
+        active: empty.into(),
+        empty: None,
         leftover: Vec::new(),
-        cut: None,
+        torn_tail: None,
     })
 }
 
 struct Recovery<'a> {
     fs: &'a dyn WalFs,
-    options: &'a LogOptions,
+    options: &'a WalOptions,
     index: Index,
-    standing: Standing,
-    /// Whether the first segment read begins with the very first entry.
+    log_state: LogState,
+    /// Whether the first segment read starts with the very first entry.
     knows_start: bool,
     segments: Vec<(u32, Arc<dyn WalFile>, u64)>,
     /// The segment being read.
     bytes: Vec<u8>,
     /// The last batch of the previous segment, as long as nothing proves that it was synced.
     unproven: Option<Unproven>,
-    /// The segments behind the active one that hold nothing but zeros.
-    blanks: Vec<Blank>,
+    /// The segments after the active one that hold nothing but zeros.
+    empty_segments: Vec<EmptySegment>,
 }
 
 /// Bytes that were read, but perhaps only from the page cache: the process may have died before or during their sync.
@@ -146,45 +146,45 @@ struct Unproven {
     bytes: Vec<u8>,
 }
 
-/// How the records of a segment end.
-struct Ending {
+/// The end of the records in a segment.
+struct SegmentEnd {
     at: usize,
-    /// `None`: they end with a seal.
-    bad: Option<Bad>,
-    /// Up to where this segment says it was synced.
+    /// `None` if they end with a seal.
+    frame_error: Option<FrameError>,
+    /// The synced offset according to this segment's batch headers.
     synced: usize,
     size: u64,
 }
 
 impl Recovery<'_> {
-    fn run(mut self, older: &[u32], run: &[u32]) -> Result<Found, LogError> {
+    fn run(mut self, older: &[u32], run: &[u32]) -> Result<RecoveredState, WalError> {
         for (at, &sequence) in run.iter().enumerate() {
             let file = self.load(sequence)?;
-            let ending = self.replay(sequence, at == 0)?;
-            if ending.at == 0 && at == 0 && !(sequence == 1 && older.is_empty()) {
-                // The segment should say what came before it, but it is empty, and there was an earlier log.
-                self.refuse_if_written_later(sequence, 0, &ending, &run[1..])?;
+            let segment_end = self.replay(sequence, at == 0)?;
+            if segment_end.at == 0 && at == 0 && !(sequence == 1 && older.is_empty()) {
+                // The segment's header should describe the earlier log, but the segment is empty.
+                self.check_torn_tail(sequence, 0, &segment_end, &run[1..])?;
                 return Err(self.missing(sequence - 1));
             }
             self.segments
-                .push((sequence, Arc::clone(&file), ending.at as u64));
-            if ending.bad.is_none() {
+                .push((sequence, Arc::clone(&file), segment_end.at as u64));
+            if segment_end.frame_error.is_none() {
                 self.unproven = Some(Unproven {
                     file,
                     sequence,
-                    offset: ending.synced as u64,
-                    bytes: self.bytes[ending.synced..ending.at].to_vec(),
+                    offset: segment_end.synced as u64,
+                    bytes: self.bytes[segment_end.synced..segment_end.at].to_vec(),
                 });
                 continue;
             }
-            self.refuse_if_written_later(sequence, ending.at, &ending, &run[at + 1..])?;
-            return self.finish(sequence, &file, &ending, older, &run[at + 1..]);
+            self.check_torn_tail(sequence, segment_end.at, &segment_end, &run[at + 1..])?;
+            return self.finish(sequence, &file, &segment_end, older, &run[at + 1..]);
         }
-        // Every segment is sealed, so the last one says that there is one more.
+        // Every segment is sealed, so the last one must have a successor.
         Err(self.missing(run[run.len() - 1].saturating_add(1)))
     }
 
-    fn load(&mut self, sequence: u32) -> Result<Arc<dyn WalFile>, LogError> {
+    fn load(&mut self, sequence: u32) -> Result<Arc<dyn WalFile>, WalError> {
         let mut bytes = std::mem::take(&mut self.bytes);
         let loaded = load(self.fs, sequence, &mut bytes);
         self.bytes = bytes;
@@ -192,17 +192,17 @@ impl Recovery<'_> {
     }
 
     /// Replays all records of the loaded segment.
-    fn replay(&mut self, sequence: u32, is_first: bool) -> Result<Ending, LogError> {
-        let mut ending = Ending {
+    fn replay(&mut self, sequence: u32, is_first: bool) -> Result<SegmentEnd, WalError> {
+        let mut segment_end = SegmentEnd {
             at: 0,
-            bad: None,
+            frame_error: None,
             synced: 0,
             size: self.bytes.len() as u64,
         };
         let bytes = std::mem::take(&mut self.bytes);
-        let replayed = self.replay_frames(&bytes, sequence, is_first, &mut ending);
+        let replayed = self.replay_frames(&bytes, sequence, is_first, &mut segment_end);
         self.bytes = bytes;
-        replayed.map(|()| ending)
+        replayed.map(|()| segment_end)
     }
 
     fn replay_frames(
@@ -210,17 +210,19 @@ impl Recovery<'_> {
         bytes: &[u8],
         sequence: u32,
         is_first: bool,
-        ending: &mut Ending,
-    ) -> Result<(), LogError> {
+        segment_end: &mut SegmentEnd,
+    ) -> Result<(), WalError> {
         let fs = self.fs;
-        let damaged = |at: usize, what: String| damaged(fs, sequence, at, what);
+        let corrupt = |at: usize, reason: String| corrupt(fs, sequence, at, reason);
         loop {
-            let at = ending.at;
+            let at = segment_end.at;
             let found = match frame::parse(bytes, at, sequence) {
-                // The checksum is right, so nothing was torn: this record was meant to be here.
-                Err(bad @ Bad::Kind(_)) => return Err(damaged(at, bad.to_string())),
-                Err(bad) => {
-                    ending.bad = Some(bad);
+                // The checksum is valid, so this is not a torn write.
+                Err(frame_error @ FrameError::Kind(_)) => {
+                    return Err(corrupt(at, frame_error.to_string()));
+                }
+                Err(frame_error) => {
+                    segment_end.frame_error = Some(frame_error);
                     return Ok(());
                 }
                 Ok(found) => found,
@@ -231,28 +233,28 @@ impl Recovery<'_> {
                 _ => at <= Header::FRAME,
             };
             if is_misplaced {
-                return Err(damaged(
+                return Err(corrupt(
                     at,
-                    format!("a {:?} record is not allowed in this place", found.kind),
+                    format!("a {:?} record is not allowed at this offset", found.kind),
                 ));
             }
             // In a vote this is a member's id.
             if found.index > MAX_INDEX && found.kind != Kind::Vote {
-                return Err(damaged(at, "the index is impossibly high".to_owned()));
+                return Err(corrupt(at, "the index is impossibly high".to_owned()));
             }
             match found.kind {
                 Kind::Segment => {
                     let header = match Header::decode(&found) {
                         Ok(Some(header)) if found.index == u64::from(sequence) => header,
                         Ok(_) => {
-                            return Err(damaged(
+                            return Err(corrupt(
                                 at,
                                 "the segment header is of another segment".to_owned(),
                             ));
                         }
                         Err(found) => {
                             let file = self.fs.describe(&segment::name(sequence));
-                            return Err(LogError::NewerFormat {
+                            return Err(WalError::NewerFormat {
                                 file,
                                 found,
                                 known: FORMAT,
@@ -260,48 +262,50 @@ impl Recovery<'_> {
                         }
                     };
                     self.check_header(sequence, &header, bytes.len(), is_first)?;
-                    ending.size = header.size;
+                    segment_end.size = header.size;
                     if is_first {
                         self.index =
-                            Index::starting_after(header.standing.last, header.standing.purged);
-                        self.standing = header.standing;
-                        self.knows_start = header.standing.last.is_none();
+                            Index::starting_after(header.log_state.last, header.log_state.purged);
+                        self.log_state = header.log_state;
+                        self.knows_start = header.log_state.last.is_none();
                     }
                     // Its first frame was written after the previous segment was synced to its end.
                     self.unproven = None;
                 }
-                Kind::Batch => ending.synced = usize::try_from(found.term).unwrap_or(at).min(at),
+                Kind::Batch => {
+                    segment_end.synced = usize::try_from(found.term).unwrap_or(at).min(at)
+                }
                 Kind::Blank | Kind::Commands | Kind::Membership => {
                     if found.kind == Kind::Membership && Membership::decode(found.payload).is_err()
                     {
-                        return Err(damaged(at, "a membership cannot be decoded".to_owned()));
+                        return Err(corrupt(at, "a membership cannot be decoded".to_owned()));
                     }
                     let offset = u32::try_from(at)
-                        .map_err(|_| damaged(at, "the segment is too large".to_owned()))?;
-                    let appended = self.index.append(found.id(), Place { sequence, offset });
-                    appended.map_err(|error| damaged(at, error.to_string()))?;
+                        .map_err(|_| corrupt(at, "the segment is too large".to_owned()))?;
+                    let appended = self.index.append(found.id(), Location { sequence, offset });
+                    appended.map_err(|error| corrupt(at, error.to_string()))?;
                 }
                 Kind::Vote => {
                     let vote = found.to_vote();
-                    self.standing.vote =
-                        Some(vote.ok_or_else(|| damaged(at, "a vote cannot be read".to_owned()))?);
+                    self.log_state.vote =
+                        Some(vote.ok_or_else(|| corrupt(at, "a vote cannot be read".to_owned()))?);
                 }
                 Kind::Truncate => {
                     let truncated = self.index.truncate(found.to_optional_id());
-                    truncated.map_err(|error| damaged(at, error.to_string()))?;
+                    truncated.map_err(|error| corrupt(at, error.to_string()))?;
                 }
                 Kind::Purge => {
                     self.index.purge(found.id());
                 }
-                Kind::Committed => self.standing.committed = found.to_optional_id(),
+                Kind::Committed => self.log_state.committed = found.to_optional_id(),
                 Kind::Seal => {
-                    ending.at += found.size();
+                    segment_end.at += found.size();
                     return Ok(());
                 }
             }
-            self.standing.last = self.index.last();
-            self.standing.purged = self.index.purged();
-            ending.at += found.size();
+            self.log_state.last = self.index.last();
+            self.log_state.purged = self.index.purged();
+            segment_end.at += found.size();
         }
     }
 
@@ -311,8 +315,8 @@ impl Recovery<'_> {
         header: &Header,
         size: usize,
         is_first: bool,
-    ) -> Result<(), LogError> {
-        let LogOptions {
+    ) -> Result<(), WalError> {
+        let WalOptions {
             cluster_id: cluster,
             member_id: member,
             ..
@@ -320,7 +324,7 @@ impl Recovery<'_> {
         if (header.cluster, header.member) != (cluster, member) {
             let file = self.fs.describe(&segment::name(sequence));
             let (found_cluster, found_member) = (header.cluster, header.member);
-            return Err(LogError::Foreign {
+            return Err(WalError::IdMismatch {
                 file,
                 found_cluster,
                 found_member,
@@ -329,84 +333,88 @@ impl Recovery<'_> {
             });
         }
         if (size as u64) < header.size {
-            let what = format!(
-                "the file ends here, but it was made {} bytes long",
+            let reason = format!(
+                "the file ends here, but it was created with {} bytes",
                 header.size
             );
-            return Err(damaged(self.fs, sequence, size, what));
+            return Err(corrupt(self.fs, sequence, size, reason));
         }
-        if !is_first && header.standing != self.standing {
-            let what = "the segment does not continue the one before it".to_owned();
-            return Err(damaged(self.fs, sequence, 0, what));
+        if !is_first && header.log_state != self.log_state {
+            let reason = "the segment does not continue the one before it".to_owned();
+            return Err(corrupt(self.fs, sequence, 0, reason));
         }
         Ok(())
     }
 
-    /// A bad frame is damage if anything behind it proves that it was synced.
-    fn refuse_if_written_later(
+    /// A bad frame is corruption if anything after it proves that it was synced.
+    fn check_torn_tail(
         &mut self,
         sequence: u32,
         at: usize,
-        ending: &Ending,
+        segment_end: &SegmentEnd,
         later: &[u32],
-    ) -> Result<(), LogError> {
-        let what = ending.bad.map_or_else(String::new, |bad| bad.to_string());
-        if let Some(proof) = frame::find_proof(&self.bytes, at, sequence) {
-            let what = format!(
-                "{what}, though the record at byte {proof} was written after it was synced"
+    ) -> Result<(), WalError> {
+        let reason = segment_end
+            .frame_error
+            .map_or_else(String::new, |frame_error| frame_error.to_string());
+        if let Some(proof) = frame::find_sync_proof(&self.bytes, at, sequence) {
+            let reason = format!(
+                "{reason}, though the record at byte {proof} was written after it was synced"
             );
-            return Err(damaged(self.fs, sequence, at, what));
+            return Err(corrupt(self.fs, sequence, at, reason));
         }
         let mut bytes = Vec::new();
         for &later in later {
-            let blank = blank(self.fs, later);
-            if let Some(blank) = blank.map_err(|source| failed(self.fs, "read", later, source))? {
-                self.blanks.push(blank);
+            let empty = empty(self.fs, later);
+            if let Some(empty) = empty.map_err(|source| failed(self.fs, "read", later, source))? {
+                self.empty_segments.push(empty);
                 continue;
             }
             load(self.fs, later, &mut bytes)?;
             let begins = frame::parse(&bytes, 0, later).is_ok();
-            if begins || frame::find_proof(&bytes, 0, later).is_some() {
-                let what = format!(
-                    "{what}, though the log continues in {}",
+            if begins || frame::find_sync_proof(&bytes, 0, later).is_some() {
+                let reason = format!(
+                    "{reason}, though the log continues in {}",
                     segment::name(later)
                 );
-                return Err(damaged(self.fs, sequence, at, what));
+                return Err(corrupt(self.fs, sequence, at, reason));
             }
         }
         Ok(())
     }
 
-    /// Cuts the tail, makes everything kept durable, and checks that the log begins where it may.
+    /// Truncates the torn tail, makes the rest durable, and checks that no segment is missing at the start.
     fn finish(
         mut self,
         sequence: u32,
         file: &Arc<dyn WalFile>,
-        ending: &Ending,
+        segment_end: &SegmentEnd,
         older: &[u32],
         later: &[u32],
-    ) -> Result<Found, LogError> {
+    ) -> Result<RecoveredState, WalError> {
         // The log may begin in the middle only if everything before is purged.
-        let begins = self.standing.purged.map_or(0, |purged| purged.index + 1);
+        let begins = self.log_state.purged.map_or(0, |purged| purged.index + 1);
         if !self.knows_start && self.index.first() > begins {
             return Err(self.missing(self.segments[0].0.saturating_sub(1)));
         }
-        let held = self.bytes[ending.at / BLOCK * BLOCK..ending.at].to_vec();
+        let held = self.bytes[segment_end.at / BLOCK * BLOCK..segment_end.at].to_vec();
         let wrote = |source| failed(self.fs, "repair the end of", sequence, source);
         let written = frame::written_end(&self.bytes);
-        let mut cut = None;
-        if written > ending.at {
-            // If the tail stayed, its frames could later be taken for the continuation of a shorter batch.
-            zero(&**file, ending.at, written).map_err(wrote)?;
-            cut = Some(TornTail {
+        let mut torn_tail = None;
+        if written > segment_end.at {
+            // If the tail stayed, its frames could later be mistaken for the continuation of a shorter batch.
+            zero(&**file, segment_end.at, written).map_err(wrote)?;
+            torn_tail = Some(TornTail {
                 file: self.fs.describe(&segment::name(sequence)),
-                offset: ending.at as u64,
-                bytes: (written - ending.at) as u64,
-                what: ending.bad.map_or_else(String::new, |bad| bad.to_string()),
+                offset: segment_end.at as u64,
+                bytes: (written - segment_end.at) as u64,
+                reason: segment_end
+                    .frame_error
+                    .map_or_else(String::new, |frame_error| frame_error.to_string()),
             });
         }
-        // The last batch may have been read from the page cache after its sync failed or never came. The kernel
-        // may believe such pages to be clean, so they are written again before they are synced.
+        // The last batch may have been read from the page cache after its sync failed or never ran. The kernel may
+        // consider such pages clean, so they are rewritten before they are synced.
         if let Some(Unproven {
             file,
             sequence,
@@ -419,18 +427,21 @@ impl Recovery<'_> {
                 .and_then(|()| file.sync_data());
             again.map_err(|source| failed(self.fs, "write the end of", sequence, source))?;
         }
-        file.write_at(ending.synced as u64, &self.bytes[ending.synced..ending.at])
-            .map_err(wrote)?;
+        file.write_at(
+            segment_end.synced as u64,
+            &self.bytes[segment_end.synced..segment_end.at],
+        )
+        .map_err(wrote)?;
         file.sync_data().map_err(wrote)?;
-        let blank = self.keep_one_blank(later)?;
+        let empty = self.keep_one_empty(later)?;
         self.fs
             .sync_dir()
-            .map_err(|source| failed(self.fs, "sync the folder of", 0, source))?;
+            .map_err(|source| failed(self.fs, "sync the directory of", 0, source))?;
 
         let needed = self
             .index
-            .first_place()
-            .map_or(sequence, |place| place.sequence);
+            .first_location()
+            .map_or(sequence, |location| location.sequence);
         let unneeded = self
             .segments
             .iter()
@@ -442,59 +453,62 @@ impl Recovery<'_> {
                 .drain(..unneeded)
                 .map(|(sequence, ..)| sequence),
         );
-        let end = ending.at as u64;
-        Ok(Found {
+        let end = segment_end.at as u64;
+        Ok(RecoveredState {
             index: self.index,
-            standing: self.standing,
+            log_state: self.log_state,
             segments: self.segments,
-            active: Active {
+            active: ActiveSegment {
                 sequence,
                 file: Arc::clone(file),
-                size: ending.size,
+                size: segment_end.size,
                 end,
                 held,
             },
-            blank,
+            empty,
             leftover,
-            cut,
+            torn_tail,
         })
     }
 
-    /// Segments behind the active one hold nothing. Keeps the next one, cleared if necessary, and removes the others.
-    fn keep_one_blank(&mut self, later: &[u32]) -> Result<Option<Blank>, LogError> {
+    /// Segments after the active one hold nothing. Keeps the next one, cleared if necessary, and removes the others.
+    fn keep_one_empty(&mut self, later: &[u32]) -> Result<Option<EmptySegment>, WalError> {
         let mut kept = None;
         for (at, &sequence) in later.iter().enumerate() {
-            let known = self.blanks.iter().position(|one| one.sequence == sequence);
-            let (blank, written) = match known {
-                Some(place) => (self.blanks.swap_remove(place), 0),
+            let known = self
+                .empty_segments
+                .iter()
+                .position(|one| one.sequence == sequence);
+            let (empty, written) = match known {
+                Some(location) => (self.empty_segments.swap_remove(location), 0),
                 None => {
                     let file = self.load(sequence)?;
                     let size = self.bytes.len() as u64;
-                    let blank = Blank {
+                    let empty = EmptySegment {
                         sequence,
                         file,
                         size,
                     };
-                    (blank, frame::written_end(&self.bytes))
+                    (empty, frame::written_end(&self.bytes))
                 }
             };
             let repair = |source| failed(self.fs, "clear", sequence, source);
-            if at > 0 || blank.size < 2 * Header::FRAME as u64 {
+            if at > 0 || empty.size < 2 * Header::FRAME as u64 {
                 self.fs.remove(&segment::name(sequence)).map_err(repair)?;
                 continue;
             }
             if written > 0 {
-                zero(&*blank.file, 0, written)
-                    .and_then(|()| blank.file.sync_data())
+                zero(&*empty.file, 0, written)
+                    .and_then(|()| empty.file.sync_data())
                     .map_err(repair)?;
             }
-            kept = Some(blank);
+            kept = Some(empty);
         }
         Ok(kept)
     }
 
-    fn missing(&self, sequence: u32) -> LogError {
-        LogError::Missing {
+    fn missing(&self, sequence: u32) -> WalError {
+        WalError::Missing {
             file: self.fs.describe(&segment::name(sequence)),
         }
     }
@@ -505,7 +519,7 @@ pub(super) fn load(
     fs: &dyn WalFs,
     sequence: u32,
     bytes: &mut Vec<u8>,
-) -> Result<Arc<dyn WalFile>, LogError> {
+) -> Result<Arc<dyn WalFile>, WalError> {
     let mut read = || {
         let file = fs.open(&segment::name(sequence))?;
         let size = usize::try_from(file.size()?).map_err(|_| io::ErrorKind::FileTooLarge)?;
@@ -517,8 +531,8 @@ pub(super) fn load(
     read().map_err(|source| failed(fs, "read", sequence, source))
 }
 
-/// A segment, if it holds nothing but zeros. Nearly every start finds such a one, and needs no memory for its 64 MiB.
-fn blank(fs: &dyn WalFs, sequence: u32) -> io::Result<Option<Blank>> {
+/// Returns the segment if it holds only zeros. Nearly every start finds one, and this avoids loading its 64 MiB.
+fn empty(fs: &dyn WalFs, sequence: u32) -> io::Result<Option<EmptySegment>> {
     const STEP: usize = 256 << 10;
     let file = fs.open(&segment::name(sequence))?;
     let size = file.size()?;
@@ -529,7 +543,7 @@ fn blank(fs: &dyn WalFs, sequence: u32) -> io::Result<Option<Blank>> {
             return Ok(None);
         }
     }
-    Ok(Some(Blank {
+    Ok(Some(EmptySegment {
         sequence,
         file,
         size,

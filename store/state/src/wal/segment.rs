@@ -1,22 +1,22 @@
-//! The segment: a file of zeros with a sequence number, its first frame, and how it comes into being.
+//! Segments: numbered, zero-filled files, their header and their creation.
 //!
-//! A segment exists under its name only once its zeros are durable, so that appending to it never changes
-//! metadata. The first frame repeats what all earlier segments established (last id, vote, committed, purged):
-//! earlier ones can go as soon as their entries are purged, and a missing one breaks the chain.
+//! A segment gets its final name only once its zeros are durable, so appending to it never changes file metadata. The
+//! header repeats the state from all earlier segments (last id, vote, committed, purged): they can be removed as soon
+//! as their entries are purged, and a missing one breaks the chain.
 
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::frame::{Frame, HEAD, MAX_INDEX};
+use super::frame::{Frame, HEADER_BYTES, MAX_INDEX};
 use crate::fs::{Blocks, WalFile, WalFs};
 use crate::types::entry::{LogId, Vote};
 
-/// The version of everything in a segment.
+/// The version of the segment format.
 pub(super) const FORMAT: u32 = 1;
 const SUFFIX: &str = ".wal";
 const UNFINISHED: &str = ".wal.new";
-/// Zeros are written and synced in steps, so that a sync of the log beside it waits for one step at most.
+/// Zeros are written and synced in steps, so that a concurrent WAL sync waits for at most one step.
 const STEP: usize = 1 << 20;
 
 /// The file name of a segment.
@@ -24,7 +24,7 @@ pub(super) fn name(sequence: u32) -> String {
     format!("{sequence:010}{SUFFIX}")
 }
 
-/// Reads a file name back; `None` is no segment. Segments are numbered from 1.
+/// Parses a file name; `None` if it is not a segment. Segments are numbered from 1.
 pub(super) fn parse_name(name: &str) -> Option<u32> {
     let digits = name.strip_suffix(SUFFIX)?;
     (digits.len() == 10 && digits.bytes().all(|digit| digit.is_ascii_digit()))
@@ -32,14 +32,14 @@ pub(super) fn parse_name(name: &str) -> Option<u32> {
         .filter(|sequence| *sequence > 0)
 }
 
-/// Whether a file is a segment that was still being filled.
+/// Returns whether a file is a segment that was still being filled.
 pub(super) fn is_unfinished(name: &str) -> bool {
     name.ends_with(UNFINISHED)
 }
 
 /// The state of the log at some point.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Standing {
+pub(super) struct LogState {
     pub(super) last: Option<LogId>,
     pub(super) committed: Option<LogId>,
     pub(super) purged: Option<LogId>,
@@ -52,17 +52,17 @@ pub(super) struct Header {
     pub(super) format: u32,
     pub(super) cluster: u64,
     pub(super) member: u64,
-    /// How long the file was made. We never shorten it: if it is shorter, something else cut it.
+    /// The length of the file at creation. We never shorten it, so a shorter file was truncated externally.
     pub(super) size: u64,
     /// The state of the log before the first record of this segment.
-    pub(super) standing: Standing,
+    pub(super) log_state: LogState,
 }
 
 impl Header {
     /// The encoded size: all fields have a fixed width.
     const SIZE: usize = 4 + 8 + 8 + 8 + 3 * 17 + 18;
     /// The size of the whole frame.
-    pub(super) const FRAME: usize = HEAD + Self::SIZE;
+    pub(super) const FRAME: usize = HEADER_BYTES + Self::SIZE;
 
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(Self::SIZE);
@@ -71,16 +71,16 @@ impl Header {
             bytes.extend_from_slice(&number.to_le_bytes());
         }
         for id in [
-            self.standing.last,
-            self.standing.committed,
-            self.standing.purged,
+            self.log_state.last,
+            self.log_state.committed,
+            self.log_state.purged,
         ] {
             bytes.push(u8::from(id.is_some()));
             let LogId { term, index } = id.unwrap_or_default();
             bytes.extend_from_slice(&term.to_le_bytes());
             bytes.extend_from_slice(&index.to_le_bytes());
         }
-        let vote = self.standing.vote;
+        let vote = self.log_state.vote;
         let Vote {
             term,
             voted_for,
@@ -115,7 +115,7 @@ impl Header {
                 cluster,
                 member,
                 size,
-                standing: Standing {
+                log_state: LogState {
                     last,
                     committed,
                     purged,
@@ -166,19 +166,19 @@ impl Reader<'_> {
 }
 
 /// A segment that holds nothing but durable zeros.
-pub(super) struct Blank {
+pub(super) struct EmptySegment {
     pub(super) sequence: u32,
     pub(super) file: Arc<dyn WalFile>,
     pub(super) size: u64,
 }
 
-/// Makes a segment. Gives up in between when `stop` is set; what it leaves is removed by the next start.
+/// Creates a segment. Aborts when `stop` is set; leftovers are removed at the next start.
 pub(super) fn prepare(
     fs: &dyn WalFs,
     sequence: u32,
     size: u64,
     stop: &AtomicBool,
-) -> io::Result<Blank> {
+) -> io::Result<EmptySegment> {
     let name = name(sequence);
     let unfinished = format!("{sequence:010}{UNFINISHED}");
     match fs.remove(&unfinished) {
@@ -193,7 +193,7 @@ pub(super) fn prepare(
     }
     fs.rename(&unfinished, &name)?;
     fs.sync_dir()?;
-    Ok(Blank {
+    Ok(EmptySegment {
         sequence,
         file: fs.open(&name)?,
         size,
@@ -227,7 +227,7 @@ mod tests {
             cluster: 1,
             member: u64::MAX,
             size: 64 << 20,
-            standing: Standing {
+            log_state: LogState {
                 last: Some(LogId { term: 2, index: 9 }),
                 committed: Some(LogId { term: 2, index: 8 }),
                 purged: None,
@@ -242,9 +242,9 @@ mod tests {
 
     #[test]
     fn headers_are_read_back_as_written() {
-        for standing in [Standing::default(), header().standing] {
+        for log_state in [LogState::default(), header().log_state] {
             let header = Header {
-                standing,
+                log_state,
                 ..header()
             };
             let payload = header.encode();
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_format_is_not_reported_as_damage() {
+    fn a_newer_format_is_not_reported_as_corruption() {
         let payload = Header {
             format: FORMAT + 1,
             ..header()

@@ -1,4 +1,4 @@
-//! What the handles and the worker share: one lock around what is in memory, never held over I/O.
+//! The in-memory state that the handles and the worker share, under one lock that is never held during I/O.
 
 use std::collections::VecDeque;
 use std::io;
@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use parking_lot::{Condvar, Mutex};
 
-use super::Done;
-use super::index::{Index, Place};
-use super::preallocator::Keeper;
+use super::Callback;
+use super::index::{Index, Location};
+use super::preallocator::Preallocator;
 use crate::fs::{WalFile, WalFs};
 use crate::types::entry::{Entry, LogId, Payload, Vote};
 
@@ -19,25 +19,25 @@ pub(super) struct Shared {
     pub(super) queued: Condvar,
     /// More entries are durable, or the log has failed.
     pub(super) synced: Condvar,
-    pub(super) keeper: Keeper,
+    pub(super) preallocator: Preallocator,
 }
 
-/// One change that waits for the worker. The queue is bounded by its callers, who wait for their callbacks: what
-/// is in it is also in the tail.
+/// A change queued for the worker. The queue is bounded by its callers, which wait for their callbacks; queued entries
+/// are also in the tail.
 pub(super) enum Op {
-    Append(Vec<Entry>, Done),
-    Vote(Vote, Done),
-    Truncate(Option<LogId>, Done),
-    Purge(LogId, Done),
+    Append(Vec<Entry>, Callback),
+    Vote(Vote, Callback),
+    Truncate(Option<LogId>, Callback),
+    Purge(LogId, Callback),
 }
 
 impl Op {
-    pub(super) fn into_done(self) -> Done {
+    pub(super) fn into_callback(self) -> Callback {
         match self {
-            Self::Append(_, done)
-            | Self::Vote(_, done)
-            | Self::Truncate(_, done)
-            | Self::Purge(_, done) => done,
+            Self::Append(_, callback)
+            | Self::Vote(_, callback)
+            | Self::Truncate(_, callback)
+            | Self::Purge(_, callback) => callback,
         }
     }
 }
@@ -53,7 +53,7 @@ pub(super) struct Segment {
 
 pub(super) struct State {
     pub(super) index: Index,
-    /// The newest entries; always ends with the last.
+    /// The latest entries; always ends with the last.
     pub(super) tail: VecDeque<Entry>,
     pub(super) tail_bytes: usize,
     pub(super) tail_limit: usize,
@@ -62,43 +62,43 @@ pub(super) struct State {
     /// `committed` waits for the next write.
     pub(super) is_committed_queued: bool,
     pub(super) queue: Vec<Op>,
-    /// A truncation in the queue removes the entries from here on. What the worker is writing right now does not make
-    /// entries durable that were appended at the same indexes later.
-    pub(super) queued_cut: u64,
+    /// A queued truncation removes the entries from this index on. The write in flight does not make entries durable
+    /// that were later appended at the same indexes.
+    pub(super) queued_truncation: u64,
     /// Entries below this index are durable.
     pub(super) synced_end: u64,
-    /// How often entries were removed from the end: a reader that released the lock in between must know.
+    /// The number of truncations, so that a reader that released the lock can detect one.
     pub(super) truncations: u64,
     pub(super) segments: VecDeque<Segment>,
-    /// One behind the last durable byte, counted as [`Segment::base`].
+    /// One past the last durable byte, counted as [`Segment::base`].
     pub(super) end: u64,
     pub(super) failure: Option<Failure>,
     pub(super) is_closed: bool,
-    /// The worker sleeps without a time limit.
+    /// Whether the worker is waiting without a timeout.
     pub(super) is_worker_parked: bool,
-    /// Something was synced that no later header names yet.
-    pub(super) is_unmarked: bool,
-    /// How many batches were written, to see whether there was none for a while.
+    /// Whether there is synced data that no later batch header covers yet.
+    pub(super) needs_marker: bool,
+    /// The number of batches written, used to detect idleness.
     pub(super) batches: u64,
 }
 
-/// The first fault. Errors cannot be cloned, so its kind and its text are kept to report it again.
+/// The first error. `io::Error` cannot be cloned, so its kind and message are kept to report it again.
 #[derive(Clone)]
 pub(super) struct Failure {
     kind: io::ErrorKind,
-    text: Arc<str>,
+    message: Arc<str>,
 }
 
 impl Failure {
     pub(super) fn new(error: &io::Error) -> Self {
         Self {
             kind: error.kind(),
-            text: error.to_string().into(),
+            message: error.to_string().into(),
         }
     }
 
     pub(super) fn to_error(&self) -> io::Error {
-        io::Error::new(self.kind, &*self.text)
+        io::Error::new(self.kind, &*self.message)
     }
 }
 
@@ -119,14 +119,14 @@ impl State {
             committed,
             is_committed_queued: false,
             queue: Vec::new(),
-            queued_cut: u64::MAX,
+            queued_truncation: u64::MAX,
             truncations: 0,
             segments: VecDeque::new(),
             end: 0,
             failure: None,
             is_closed: false,
             is_worker_parked: false,
-            is_unmarked: true,
+            needs_marker: true,
             batches: 0,
         }
     }
@@ -157,8 +157,7 @@ impl State {
         }
     }
 
-    /// Brings the tail back to its limit. Entries that are not durable stay, whatever they weigh: they can be
-    /// read from nowhere else.
+    /// Evicts entries until the tail fits its limit. Entries that are not durable always stay: they exist nowhere else.
     pub(super) fn evict(&mut self) {
         while self.tail_bytes > self.tail_limit
             && self.tail_first() < self.synced_end
@@ -180,13 +179,13 @@ impl State {
             .get(usize::try_from(sequence.checked_sub(first)?).ok()?)
     }
 
-    /// A place as a distance from the start of what was there when the log was opened.
-    pub(super) fn position(&self, place: Place) -> Option<u64> {
-        Some(self.segment(place.sequence)?.base + u64::from(place.offset))
+    /// Converts a location to a byte distance from the start of the log as it was when opened.
+    pub(super) fn position(&self, location: Location) -> Option<u64> {
+        Some(self.segment(location.sequence)?.base + u64::from(location.offset))
     }
 }
 
-/// How many bytes an entry counts in the tail: its payload, and about what the slot around it takes.
+/// Returns the size of an entry in the tail: its payload plus the approximate overhead.
 pub(super) fn weight(entry: &Entry) -> usize {
     size_of::<Entry>() + payload_size(entry)
 }

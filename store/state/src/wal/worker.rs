@@ -1,71 +1,75 @@
-//! The thread that writes the log, and marks what is synced when the log is quiet.
+//! The thread that writes the WAL, and adds a sync marker when it is idle.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::state::Shared;
-use super::writer::Writing;
+use super::writer::BatchWriter;
 
-/// How long the log must be quiet before [`Worker::run`] marks what it synced.
-pub(super) const QUIET: Duration = Duration::from_millis(100);
+/// How long the WAL must be idle before [`Worker::run`] writes a sync marker.
+pub(super) const IDLE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Writes what the [`Log`](super::Log) handles queue. Run it on a thread of its own with [`Worker::run`], or step
+/// Writes what the [`Wal`](super::Wal) handles queue. Run it on a thread of its own with [`Worker::run`], or step
 /// by step with [`Worker::run_once`].
 pub struct Worker {
     shared: Arc<Shared>,
-    writing: Writing,
-    quiet: Duration,
+    batch_writer: BatchWriter,
+    idle_interval: Duration,
 }
 
 /// Why [`Worker::wake`] returned.
 enum Wake {
     Queued,
-    Quiet,
+    Idle,
     Closed,
 }
 
 impl Worker {
-    pub(super) fn new(shared: Arc<Shared>, writing: Writing, quiet: Duration) -> Self {
+    pub(super) fn new(
+        shared: Arc<Shared>,
+        batch_writer: BatchWriter,
+        idle_interval: Duration,
+    ) -> Self {
         Self {
             shared,
-            writing,
-            quiet,
+            batch_writer,
+            idle_interval,
         }
     }
 
-    /// Works until the log is closed and everything queued is written. A second thread makes segments ahead.
+    /// Runs until the WAL is closed and everything queued is written. A second thread preallocates segments.
     ///
     /// While the disk has no space for the next segment, queued changes wait, and
-    /// [`Log::is_starved`](super::Log::is_starved) is true.
+    /// [`Wal::is_waiting_for_space`](super::Wal::is_waiting_for_space) is true.
     pub fn run(mut self) {
-        self.writing.wait_for_space();
+        self.batch_writer.wait_for_space();
         let shared = Arc::clone(&self.shared);
-        // Set before the thread runs: otherwise the first batch would wait until a whole segment is made here.
-        self.shared.keeper.set_thread(true);
-        let keeper = std::thread::Builder::new()
-            .name("wal-keeper".to_owned())
-            .spawn(move || shared.run_keeper());
-        if keeper.is_err() {
-            self.shared.keeper.set_thread(false);
+        // Set before the thread runs: otherwise the first batch would wait while a whole segment is created here.
+        self.shared.preallocator.set_thread(true);
+        let preallocator = std::thread::Builder::new()
+            .name("wal-prealloc".to_owned())
+            .spawn(move || shared.run_preallocator());
+        if preallocator.is_err() {
+            self.shared.preallocator.set_thread(false);
         }
         loop {
             match self.wake() {
                 Wake::Queued => {
                     self.run_once();
                 }
-                Wake::Quiet => self.mark(),
+                Wake::Idle => self.write_marker(),
                 Wake::Closed => break,
             }
         }
-        self.mark();
-        self.shared.keeper.stop();
-        if let Ok(thread) = keeper {
+        self.write_marker();
+        self.shared.preallocator.stop();
+        if let Ok(thread) = preallocator {
             // It does nothing that could panic; and if it did, the log is complete without it.
             let _ = thread.join();
         }
     }
 
-    /// Whether [`Worker::run_once`] would do anything now.
+    /// Returns whether [`Worker::run_once`] would do anything now.
     pub fn has_work(&self) -> bool {
         !self.shared.state.lock().queue.is_empty()
     }
@@ -90,11 +94,11 @@ impl Worker {
             if state.is_closed {
                 return Wake::Closed;
             }
-            if (state.is_unmarked || state.is_committed_queued) && state.failure.is_none() {
+            if (state.needs_marker || state.is_committed_queued) && state.failure.is_none() {
                 let batches = state.batches;
-                let waited = self.shared.queued.wait_for(&mut state, self.quiet);
+                let waited = self.shared.queued.wait_for(&mut state, self.idle_interval);
                 if waited.timed_out() && state.queue.is_empty() && state.batches == batches {
-                    return Wake::Quiet;
+                    return Wake::Idle;
                 }
             } else {
                 state.is_worker_parked = true;
@@ -107,13 +111,13 @@ impl Worker {
     /// Writes and syncs everything queued, runs the callbacks, and returns how many there were; 0 if nothing was
     /// queued. After a failure every callback gets the error.
     pub fn run_once(&mut self) -> usize {
-        self.writing.run_once()
+        self.batch_writer.run_once()
     }
 
-    /// Writes what has no sync of its own: the committed id, and a header that marks everything before it as synced.
-    /// From then on damage to it can be told from a torn tail. [`Worker::run`] does this when the log is quiet or
-    /// closed. Does nothing if nothing is new, or after a failure.
-    pub fn mark(&mut self) {
-        self.writing.mark();
+    /// Writes the committed id and a sync marker, which records that everything before it is synced. Recovery can then
+    /// distinguish corruption of that data from a torn tail. [`Worker::run`] does this when the WAL is idle or closed.
+    /// Does nothing if nothing is new, or after a failure.
+    pub fn write_marker(&mut self) {
+        self.batch_writer.write_marker();
     }
 }

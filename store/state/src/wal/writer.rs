@@ -1,53 +1,53 @@
-//! The writing: everything queued becomes one buffer, one write and one sync, then the callbacks in order.
+//! Group commit: everything queued becomes one buffer, one write and one sync, then the callbacks run in order.
 
 use std::io;
 use std::sync::Arc;
 
-use super::frame::{HEAD, Kind, MAX_PAYLOAD, Writer};
-use super::index::Place;
-use super::segment::{self, Blank, FORMAT, Header, Standing};
+use super::frame::{HEADER_BYTES, Kind, MAX_PAYLOAD, Writer};
+use super::index::Location;
+use super::segment::{self, EmptySegment, FORMAT, Header, LogState};
 use super::state::{Failure, Op, Segment, Shared};
-use super::{LogError, LogOptions};
+use super::{WalError, WalOptions};
 use crate::fs::WalFile;
 use crate::mutant;
 use crate::types::entry::{Entry, LogId, Payload};
 
-/// Bytes of a segment that only votes, marks and entries without commands may take: enough for some ten starts.
-const RESERVE: usize = 4 << 10;
+/// Bytes of a segment reserved for votes, sync markers and entries without commands: enough for about ten restarts.
+const RESERVED_BYTES: usize = 4 << 10;
 
-/// Writes what the [`Log`](super::Log) handles queue.
-pub(super) struct Writing {
+/// Writes what the [`Wal`](super::Wal) handles queue.
+pub(super) struct BatchWriter {
     shared: Arc<Shared>,
-    options: LogOptions,
-    segment: Active,
+    options: WalOptions,
+    segment: ActiveSegment,
     writer: Writer,
     /// The state of the log after everything in `writer`.
-    standing: Standing,
+    log_state: LogState,
     ops: Vec<Op>,
-    /// Where this batch's entries lie, in the order of writing: of two places for the same index the later one counts.
-    placed: Vec<(u64, Place)>,
-    /// On a full disk, wait instead of ending the log.
+    /// The locations of this batch's entries, in write order. For a repeated index the later one wins.
+    new_locations: Vec<(u64, Location)>,
+    /// Whether to wait on a full disk instead of failing.
     waits_for_space: bool,
 }
 
 /// The segment being written.
-pub(super) struct Active {
+pub(super) struct ActiveSegment {
     pub(super) sequence: u32,
     pub(super) file: Arc<dyn WalFile>,
     pub(super) size: u64,
-    /// One behind the last durable byte.
+    /// One past the last durable byte.
     pub(super) end: u64,
-    /// What the last block holds so far: the next byte goes into that block.
+    /// The contents of the last, partly filled block.
     pub(super) held: Vec<u8>,
 }
 
-impl From<Blank> for Active {
+impl From<EmptySegment> for ActiveSegment {
     fn from(
-        Blank {
+        EmptySegment {
             sequence,
             file,
             size,
-        }: Blank,
+        }: EmptySegment,
     ) -> Self {
         Self {
             sequence,
@@ -59,32 +59,32 @@ impl From<Blank> for Active {
     }
 }
 
-impl Writing {
+impl BatchWriter {
     pub(super) fn new(
         shared: Arc<Shared>,
-        options: LogOptions,
-        segment: Active,
-        standing: Standing,
+        options: WalOptions,
+        segment: ActiveSegment,
+        log_state: LogState,
     ) -> Self {
         let mut writer = Writer::default();
-        writer.begin_behind(&segment.held);
+        writer.reset_to(&segment.held);
         Self {
             shared,
             options,
             segment,
             writer,
-            standing,
+            log_state,
             ops: Vec::new(),
-            placed: Vec::new(),
+            new_locations: Vec::new(),
             waits_for_space: false,
         }
     }
 
-    /// Writes the first mark, which also gives a fresh segment its header, and has the next segment made.
-    pub(super) fn mark_opened(&mut self) -> Result<(), LogError> {
-        self.want_next();
-        // The next segment is left to the keeper: a start does not wait for 64 MiB of zeros.
-        self.write_mark();
+    /// Writes the first sync marker, which also gives a new segment its header, and requests the next segment.
+    pub(super) fn write_first_marker(&mut self) -> Result<(), WalError> {
+        self.request_next();
+        // The preallocator creates the next segment, so startup does not wait for 64 MiB of zeros.
+        self.write_marker_batch();
         match &self.shared.state.lock().failure {
             None => Ok(()),
             Some(failure) => {
@@ -92,8 +92,8 @@ impl Writing {
                     .shared
                     .fs
                     .describe(&segment::name(self.segment.sequence));
-                Err(LogError::Io {
-                    doing: "write to",
+                Err(WalError::Io {
+                    operation: "write to",
                     file,
                     source: failure.to_error(),
                 })
@@ -101,7 +101,7 @@ impl Writing {
         }
     }
 
-    /// From now on what is queued waits when the disk has no space for the next segment.
+    /// Makes queued writes wait when the disk has no space for the next segment.
     pub(super) fn wait_for_space(&mut self) {
         self.waits_for_space = true;
     }
@@ -112,7 +112,7 @@ impl Writing {
         let committed = {
             let mut state = self.shared.state.lock();
             std::mem::swap(&mut state.queue, &mut self.ops);
-            state.queued_cut = u64::MAX;
+            state.queued_truncation = u64::MAX;
             if self.ops.is_empty() {
                 return 0;
             }
@@ -125,27 +125,26 @@ impl Writing {
                 self.publish(&ops);
                 self.ops = ops;
                 for op in self.ops.drain(..) {
-                    op.into_done()(Ok(()));
+                    op.into_callback()(Ok(()));
                 }
             }
             Err(error) => self.fail(&error, ops),
         }
-        self.shared.keep();
+        self.shared.preallocate_inline();
         count
     }
 
-    /// Writes what has no sync of its own: the committed id, and a header that marks everything before it as synced.
-    /// From then on damage to it can be told from a torn tail. Does nothing if nothing is new, after a failure, or if
-    /// something is queued: the next batch does the same.
-    pub(super) fn mark(&mut self) {
-        self.write_mark();
-        self.shared.keep();
+    /// Writes the committed id and a sync marker. Does nothing if nothing is new, after a failure, or if something is
+    /// queued: the next batch has the same effect.
+    pub(super) fn write_marker(&mut self) {
+        self.write_marker_batch();
+        self.shared.preallocate_inline();
     }
 
-    fn write_mark(&mut self) {
+    fn write_marker_batch(&mut self) {
         let committed = {
             let mut state = self.shared.state.lock();
-            let is_needed = state.is_unmarked || state.is_committed_queued;
+            let is_needed = state.needs_marker || state.is_committed_queued;
             if state.failure.is_some() || !state.queue.is_empty() || !is_needed {
                 return;
             }
@@ -160,7 +159,7 @@ impl Writing {
     }
 
     fn write(&mut self, ops: &[Op], committed: Option<Option<LogId>>) -> io::Result<()> {
-        self.placed.clear();
+        self.new_locations.clear();
         self.begin()?;
         for op in ops {
             match op {
@@ -170,29 +169,29 @@ impl Writing {
                     }
                 }
                 Op::Vote(vote, _) => {
-                    self.make_room(HEAD + 1)?;
+                    self.reserve(HEADER_BYTES + 1)?;
                     self.writer.vote(*vote);
-                    self.standing.vote = Some(*vote);
+                    self.log_state.vote = Some(*vote);
                 }
                 Op::Truncate(last, _) => {
-                    self.make_room(HEAD + 1)?;
+                    self.reserve(HEADER_BYTES + 1)?;
                     self.writer.optional_id(Kind::Truncate, *last);
-                    self.standing.last = *last;
+                    self.log_state.last = *last;
                 }
                 Op::Purge(id, _) => {
-                    self.make_room(HEAD)?;
+                    self.reserve(HEADER_BYTES)?;
                     self.writer.id(Kind::Purge, *id);
-                    self.standing.purged = Some(*id);
-                    if self.standing.last.is_none_or(|last| last.index < id.index) {
-                        self.standing.last = Some(*id);
+                    self.log_state.purged = Some(*id);
+                    if self.log_state.last.is_none_or(|last| last.index < id.index) {
+                        self.log_state.last = Some(*id);
                     }
                 }
             }
         }
         if let Some(id) = committed {
-            self.make_room(HEAD + 1)?;
+            self.reserve(HEADER_BYTES + 1)?;
             self.writer.optional_id(Kind::Committed, id);
-            self.standing.committed = id;
+            self.log_state.committed = id;
         }
         self.flush()
     }
@@ -213,25 +212,24 @@ impl Writing {
                 "an entry is larger than 1 GiB",
             ));
         }
-        // Commands leave some room at the end: the node must still start on a full disk, without a next segment.
+        // Commands leave a reserve at the end: the node must still start on a full disk, without a next segment.
         let kept = match entry.payload {
-            Payload::Commands(_) => {
-                usize::try_from(self.segment.size / 16).map_or(RESERVE, |part| RESERVE.min(part))
-            }
+            Payload::Commands(_) => usize::try_from(self.segment.size / 16)
+                .map_or(RESERVED_BYTES, |part| RESERVED_BYTES.min(part)),
             Payload::Blank | Payload::Membership(_) => 0,
         };
-        self.make_room(HEAD + payload.len() + kept)?;
+        self.reserve(HEADER_BYTES + payload.len() + kept)?;
         let offset = u32::try_from(self.position()).map_err(|_| io::ErrorKind::FileTooLarge)?;
-        self.placed.push((
+        self.new_locations.push((
             entry.id.index,
-            Place {
+            Location {
                 sequence: self.segment.sequence,
                 offset,
             },
         ));
         self.writer
             .frame(kind, entry.id.index, entry.id.term, payload);
-        self.standing.last = Some(entry.id);
+        self.log_state.last = Some(entry.id);
         Ok(())
     }
 
@@ -240,21 +238,21 @@ impl Writing {
         self.segment.end + self.writer.len() as u64
     }
 
-    /// Begins a batch with its header, and before it the segment's if this is its first.
+    /// Starts a batch with its header, preceded by the segment header if it is the first.
     fn begin(&mut self) -> io::Result<()> {
         self.writer.rewind();
         self.writer.epoch = self.segment.sequence;
         if self.segment.end == 0 {
             self.first_frame();
             self.batch_frame();
-        } else if !self.make_room(HEAD)? {
+        } else if !self.reserve(HEADER_BYTES)? {
             self.batch_frame();
         }
         Ok(())
     }
 
     fn first_frame(&mut self) {
-        let LogOptions {
+        let WalOptions {
             cluster_id: cluster,
             member_id: member,
             ..
@@ -264,7 +262,7 @@ impl Writing {
             cluster,
             member,
             size: self.segment.size,
-            standing: self.standing,
+            log_state: self.log_state,
         };
         self.writer.frame(
             Kind::Segment,
@@ -280,20 +278,20 @@ impl Writing {
             .frame(Kind::Batch, self.position(), self.segment.end, &[]);
     }
 
-    /// Begins the next segment if a frame of this size and the seal do not fit any more. A frame that is too large for
-    /// any segment gets one of its own, which grows beyond its size: slower, but right. Returns whether a new segment
-    /// was begun, batch header included.
-    fn make_room(&mut self, size: usize) -> io::Result<bool> {
-        let is_fresh = self.position() <= (Header::FRAME + HEAD) as u64;
-        if is_fresh || self.position() + (size + HEAD) as u64 <= self.segment.size {
+    /// Rolls to the next segment if a frame of this size and the seal no longer fit. A frame too large for any segment
+    /// gets its own, which grows beyond its size: slower, but correct. Returns whether a new segment, including a batch
+    /// header, was started.
+    fn reserve(&mut self, size: usize) -> io::Result<bool> {
+        let is_fresh = self.position() <= (Header::FRAME + HEADER_BYTES) as u64;
+        if is_fresh || self.position() + (size + HEADER_BYTES) as u64 <= self.segment.size {
             return Ok(false);
         }
         self.roll(size)?;
         Ok(true)
     }
 
-    /// Seals the segment and begins the next, for a frame of this size. Its name is durable before the seal says that there is
-    /// one, and the seal is durable before anything is written there.
+    /// Seals the segment and starts the next, for a frame of this size. The new file is durable before the seal refers
+    /// to it, and the seal is durable before anything is written there.
     fn roll(&mut self, frame: usize) -> io::Result<()> {
         let sequence = self
             .segment
@@ -301,20 +299,20 @@ impl Writing {
             .checked_add(1)
             .ok_or(io::ErrorKind::FileTooLarge)?;
         // A segment must not grow while it is written: on a full disk, that would fail and not wait.
-        let usual = self.options.size_of(sequence);
-        let fits = (Header::FRAME + 2 * HEAD + frame) as u64 <= usual;
+        let usual = self.options.segment_size(sequence);
+        let fits = (Header::FRAME + 2 * HEADER_BYTES + frame) as u64 <= usual;
         let size = if fits {
             usual
         } else {
             self.options.segment_bytes
         };
-        let blank = self
+        let empty = self
             .shared
             .take_segment(sequence, size, self.waits_for_space)?;
         self.writer.frame(Kind::Seal, 0, 0, &[]);
         self.flush()?;
-        self.segment = blank.into();
-        self.writer.begin_behind(&self.segment.held);
+        self.segment = empty.into();
+        self.writer.reset_to(&self.segment.held);
         {
             let mut state = self.shared.state.lock();
             let (file, base) = (Arc::clone(&self.segment.file), state.end);
@@ -327,14 +325,16 @@ impl Writing {
         self.writer.epoch = sequence;
         self.first_frame();
         self.batch_frame();
-        self.want_next();
+        self.request_next();
         Ok(())
     }
 
-    /// Asks for the segment after this one.
-    fn want_next(&self) {
+    /// Requests preallocation of the next segment.
+    fn request_next(&self) {
         if let Some(next) = self.segment.sequence.checked_add(1) {
-            self.shared.keeper.want(next, self.options.size_of(next));
+            self.shared
+                .preallocator
+                .request(next, self.options.segment_size(next));
         }
     }
 
@@ -354,34 +354,34 @@ impl Writing {
         Ok(())
     }
 
-    /// Tells the handles what is durable now.
+    /// Publishes the durable state to the handles.
     fn publish(&mut self, ops: &[Op]) {
         let mut state = self.shared.state.lock();
-        let durable = self.standing.last.map_or(0, |last| last.index + 1);
-        let cut = state.queued_cut.min(durable);
-        for (index, place) in self.placed.drain(..) {
+        let durable = self.log_state.last.map_or(0, |last| last.index + 1);
+        let cut = state.queued_truncation.min(durable);
+        for (index, location) in self.new_locations.drain(..) {
             if index < cut {
-                state.index.set_place(index, place);
+                state.index.set_location(index, location);
             }
         }
         let purged = state.index.purged();
         state.synced_end = cut.max(purged.map_or(0, |purged| purged.index + 1));
-        // A batch that holds only a header, and perhaps the committed id, is the mark.
-        state.is_unmarked = !ops.is_empty();
+        // A batch that holds only a header, and perhaps the committed id, is the sync marker.
+        state.needs_marker = !ops.is_empty();
         state.batches += 1;
         state.evict();
         // While a later purge is still queued, no segment is removed: the durable log may need it.
-        if ops.iter().any(|op| matches!(op, Op::Purge(..))) && self.standing.purged == purged {
+        if ops.iter().any(|op| matches!(op, Op::Purge(..))) && self.log_state.purged == purged {
             let needed = state
                 .index
-                .first_place()
-                .map_or(self.segment.sequence, |place| place.sequence);
+                .first_location()
+                .map_or(self.segment.sequence, |location| location.sequence);
             let count = state
                 .segments
                 .iter()
                 .take_while(|segment| segment.sequence < needed)
                 .count();
-            self.shared.keeper.remove(
+            self.shared.preallocator.remove(
                 state
                     .segments
                     .drain(..count)
@@ -392,8 +392,8 @@ impl Writing {
         self.shared.synced.notify_all();
     }
 
-    /// Nothing is known about the bytes of a failed write or sync, so nothing is tried again: the callbacks get
-    /// the error, and the log takes no more.
+    /// Fails the WAL. The data of a failed write or sync is in an unknown state, so nothing is retried: the callbacks
+    /// receive the error, and no more writes are accepted.
     fn fail(&mut self, error: &io::Error, ops: Vec<Op>) {
         let failure = Failure::new(error);
         let queue = {
@@ -403,7 +403,7 @@ impl Writing {
         };
         self.shared.synced.notify_all();
         for op in ops.into_iter().chain(queue) {
-            op.into_done()(Err(failure.to_error()));
+            op.into_callback()(Err(failure.to_error()));
         }
     }
 }

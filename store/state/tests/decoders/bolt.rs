@@ -1,20 +1,20 @@
-//! The bbolt format: what is written is read back, what etcd wrote is read, and no bytes make the reader panic or loop.
+//! The bbolt format: round trips, files written by etcd, and fuzzing of the reader.
 
 use std::cell::Cell;
 use std::io::Cursor;
 
 use holdfast_state::backup::bolt::BoltError;
-use holdfast_state::backup::bolt::read::{Bucket, Database, Seen};
+use holdfast_state::backup::bolt::read::{Bucket, Database, VisitedPages};
 use holdfast_state::backup::bolt::write::Writer;
-use holdfast_testkit::fuzz::fuzz_made;
+use holdfast_testkit::fuzz::fuzz_generated;
 use holdfast_testkit::seed;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 type Items = Vec<(Vec<u8>, Vec<u8>)>;
 
-/// A snapshot that etcd 3.7.3 made, followed by its digest.
-const OF_ETCD: &[u8] = include_bytes!("../files/etcd-3.7.3.snapshot");
+/// A snapshot from etcd 3.7.3, followed by its digest.
+const ETCD_SNAPSHOT: &[u8] = include_bytes!("../files/etcd-3.7.3.snapshot");
 
 fn written(page_size: u32, buckets: &[(&str, Items)]) -> Vec<u8> {
     let mut writer = Writer::new(Cursor::new(Vec::new()), page_size).unwrap();
@@ -30,8 +30,8 @@ fn written(page_size: u32, buckets: &[(&str, Items)]) -> Vec<u8> {
     file
 }
 
-fn items_of(bucket: &Bucket<'_>, seen: &mut Seen) -> Result<Items, BoltError> {
-    let mut items = bucket.items(seen);
+fn items_of(bucket: &Bucket<'_>, visited: &mut VisitedPages) -> Result<Items, BoltError> {
+    let mut items = bucket.items(visited);
     let mut found = Vec::new();
     while let Some(item) = items.next()? {
         found.push((item.key.to_vec(), item.value.to_vec()));
@@ -39,16 +39,16 @@ fn items_of(bucket: &Bucket<'_>, seen: &mut Seen) -> Result<Items, BoltError> {
     Ok(found)
 }
 
-/// Everything in a file, with every check there is.
+/// Reads a whole file with all checks.
 fn read(file: &[u8]) -> Result<Vec<(String, Items)>, BoltError> {
     let database = Database::open(&file)?;
-    let mut seen = database.seen();
+    let mut visited = database.visited();
     let mut found = Vec::new();
-    for (name, bucket) in database.buckets(&mut seen)? {
+    for (name, bucket) in database.buckets(&mut visited)? {
         let name = String::from_utf8_lossy(&name).into_owned();
-        found.push((name, items_of(&bucket, &mut seen)?));
+        found.push((name, items_of(&bucket, &mut visited)?));
     }
-    database.check_free(&mut seen)?;
+    database.check_free(&mut visited)?;
     Ok(found)
 }
 
@@ -96,8 +96,8 @@ fn every_branch_page_has_at_least_two_children() {
         let count = 2 + round * 7;
         let longest_key = [4, 300, 3000][round as usize % 3];
         let mut keys: Vec<Vec<u8>> = (0..count)
-            .map(|place: u32| {
-                let mut key = place.to_be_bytes().to_vec();
+            .map(|position: u32| {
+                let mut key = position.to_be_bytes().to_vec();
                 key.resize(4 + random.random_range(0..longest_key), 7);
                 key
             })
@@ -121,7 +121,7 @@ fn every_branch_page_has_at_least_two_children() {
 
 #[test]
 fn a_snapshot_of_etcd_is_read_with_its_inline_buckets_and_overflow_pages() {
-    let found = read(OF_ETCD).unwrap();
+    let found = read(ETCD_SNAPSHOT).unwrap();
     let names: Vec<_> = found.iter().map(|(name, _)| name.as_str()).collect();
     let expected = [
         "alarm",
@@ -141,16 +141,16 @@ fn a_snapshot_of_etcd_is_read_with_its_inline_buckets_and_overflow_pages() {
     let revisions: Vec<u8> = keys.iter().map(|(key, _)| key[7]).collect();
     assert_eq!(revisions, [2, 3, 4, 5, 6, 7]);
     assert!(keys[5].1.len() > 9000);
-    let file = OF_ETCD;
+    let file = ETCD_SNAPSHOT;
     let database = Database::open(&file).unwrap();
-    assert_eq!(database.size() + 32, OF_ETCD.len() as u64);
+    assert_eq!(database.size() + 32, ETCD_SNAPSHOT.len() as u64);
     let lease = database.bucket(b"lease").unwrap().unwrap();
-    assert_eq!(items_of(&lease, &mut database.seen()).unwrap().len(), 1);
+    assert_eq!(items_of(&lease, &mut database.visited()).unwrap().len(), 1);
     assert!(database.bucket(b"nothing").unwrap().is_none());
 }
 
 #[test]
-fn the_writer_refuses_invalid_keys_and_buckets() {
+fn the_writer_rejects_invalid_keys_and_buckets() {
     let mut writer = Writer::new(Cursor::new(Vec::new()), 4096).unwrap();
     assert!(writer.put(b"k", b"").is_err());
     writer.begin_bucket(b"b").unwrap();
@@ -165,10 +165,10 @@ fn the_writer_refuses_invalid_keys_and_buckets() {
 }
 
 #[test]
-fn a_truncated_damaged_or_foreign_file_is_refused_with_a_reason() {
+fn a_truncated_corrupt_or_foreign_file_is_rejected_with_a_reason() {
     let file = written(4096, &[("b", vec![(b"k".to_vec(), vec![0; 10_000])])]);
     let text = |file: &[u8]| read(file).unwrap_err().to_string();
-    assert!(text(&file[..file.len() - 1]).starts_with("the file is cut off"));
+    assert!(text(&file[..file.len() - 1]).starts_with("the file is truncated"));
     assert!(text(&[]).starts_with("this is not an etcd database"));
     assert!(text(&[0; 10_000]).starts_with("this is not an etcd database"));
     let mut one_meta = file.clone();
@@ -180,11 +180,11 @@ fn a_truncated_damaged_or_foreign_file_is_refused_with_a_reason() {
     wrong_page[3 * 4096] ^= 1;
     assert_eq!(
         text(&wrong_page),
-        "the file is damaged at page 3: it says that it is page 2"
+        "the file is corrupt at page 3: its header has page id 2"
     );
 }
 
-/// FNV-1a, so that damage gets past the checksum.
+/// Recomputes the FNV-1a checksums of the meta pages, so that corruption gets past them.
 fn repair_metas(file: &mut [u8], page_size: usize) {
     for at in [0, page_size] {
         let Some(page) = file.get_mut(at..at + 80) else {
@@ -201,20 +201,20 @@ fn repair_metas(file: &mut [u8], page_size: usize) {
 
 #[test]
 fn no_bytes_make_the_reader_panic_or_loop() {
-    // Only the damage depends on the seed, not the files.
+    // Only the corruption depends on the seed, not the files.
     let mut random = StdRng::seed_from_u64(1);
     let mut small = || random_items(&mut random, 60, 2000);
     let files = [
-        (4096, OF_ETCD.to_vec()),
+        (4096, ETCD_SNAPSHOT.to_vec()),
         (512, written(512, &[("a", small()), ("b", small())])),
         (1024, written(1024, &[("key", small())])),
     ];
-    let damaged =
+    let corrupt =
         |random: &mut StdRng| {
             let (page_size, original) = &files[random.random_range(0..files.len())];
             let mut file = original.clone();
             for _ in 0..random.random_range(1..4) {
-                // Damage is worst at the beginning of a page, in its head and its elements.
+                // Corruption matters most at the start of a page, in its header and elements.
                 let page = random.random_range(0..file.len().div_ceil(*page_size)) * page_size;
                 let heads = if random.random_bool(0.7) {
                     96
@@ -244,17 +244,17 @@ fn no_bytes_make_the_reader_panic_or_loop() {
             repair_metas(&mut file, *page_size);
             file
         };
-    let refused = Cell::new(0);
-    let cases = fuzz_made("bolt", 30_000, damaged, |file| match read(file) {
+    let rejected = Cell::new(0);
+    let cases = fuzz_generated("bolt", 30_000, corrupt, |file| match read(file) {
         Ok(found) => {
             let items = found.iter().flat_map(|(_, items)| items);
             items.map(|(key, value)| key.len() + value.len()).sum()
         }
         Err(_) => {
-            refused.set(refused.get() + 1);
+            rejected.set(rejected.get() + 1);
             0
         }
     });
-    eprintln!("{} refused of {cases}", refused.get());
-    assert!(refused.get() >= cases / 3 || cases < 1000);
+    eprintln!("{} rejected of {cases}", rejected.get());
+    assert!(rejected.get() >= cases / 3 || cases < 1000);
 }

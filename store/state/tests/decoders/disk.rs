@@ -1,8 +1,8 @@
-//! Every decoder of bytes from disk, fed with damaged ones: an error, never a panic, a loop or a flood.
+//! Fuzzes every on-disk decoder: corrupt input must cause an error, never a panic, a loop or unbounded output.
 //!
 //! The corpus in `tests/corpus` was written by
 //! `cargo test -p holdfast-state --test decoders -- --ignored write_the_corpus`. Run that after a change of a format,
-//! look at the difference, and commit it.
+//! review the diff, and commit it.
 #![allow(
     clippy::cast_possible_truncation,
     reason = "the numbers of tests are small"
@@ -24,25 +24,27 @@ use holdfast_proto::etcd::etcdserverpb::{
     RequestOp, TxnRequest,
 };
 use holdfast_state::backup::bolt::read::Database;
-use holdfast_state::backup::import::{Beginning, ImportError, Imported};
+use holdfast_state::backup::import::{ImportError, ImportStats, InitialState};
 use holdfast_state::backup::{export, import, status};
+use holdfast_state::engine::checkpoint::{Checkpoint, FileEntry, Kind, Manifest};
 use holdfast_state::engine::memory::MemoryEngine;
-use holdfast_state::engine::{Batch, Edit, Family, StateEngine, Step};
+use holdfast_state::engine::{Batch, Edit, StateEngine, Step};
 use holdfast_state::fs::{SimFs, WalFs};
-use holdfast_state::snapshot::{Checkpoint, FileEntry, Kind, Manifest, Receiver};
+use holdfast_state::schema::Family;
+use holdfast_state::snapshot::Receiver;
 use holdfast_state::types::record::Fields;
-use holdfast_state::wal::{Log, LogError, LogOptions, dump};
+use holdfast_state::wal::{Wal, WalError, WalOptions, dump};
 use holdfast_state::{
-    BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Machine, Membership, Options, Payload, Reader,
-    Record, StoreError, StoredMembership, Sweep, Swept, Vote, schema,
+    BATCH_FORMAT, Entry, FEATURE_LEVEL, GarbageCollector, GcProgress, LogId, Membership, Options,
+    Payload, Reader, Record, StateMachine, StoreError, StoredMembership, Vote, schema,
 };
 use holdfast_testkit::fuzz;
-use holdfast_testkit::fuzz::{fuzz, fuzz_made, write_corpus};
+use holdfast_testkit::fuzz::{fuzz, fuzz_generated, write_corpus};
 use prost::Message;
 use rand::Rng;
 use rand::rngs::StdRng;
 
-/// Cases of each decoder that is quick.
+/// The number of cases for each fast decoder.
 const CASES: u64 = 50_000;
 
 #[test]
@@ -77,9 +79,9 @@ fn kv_values() {
         let mut again = Vec::new();
         schema::put_kv_value(&mut again, op, sub, &record);
         assert_eq!(schema::kv_value(&again).unwrap(), (op, sub, record.clone()));
-        // The bytes go out as they are: what protobuf reads in them is what the store reads.
-        let seen = holdfast_proto::etcd::mvccpb::KeyValue::decode(record.encoded()).unwrap();
-        assert_eq!(seen, record.to_key_value());
+        // The bytes are sent verbatim, so protobuf must decode the same fields as the store.
+        let coverage = holdfast_proto::etcd::mvccpb::KeyValue::decode(record.encoded()).unwrap();
+        assert_eq!(coverage, record.to_key_value());
         record.encoded().len()
     });
 }
@@ -97,9 +99,9 @@ fn log_items_and_the_state_of_the_database() {
             schema::put_log_value(&mut again, op, key);
             assert_eq!(again, input);
         }
-        let level = schema::stored_level(input);
+        let level = schema::stored_feature_level(input);
         assert!(level.is_err() || input.len() <= 10);
-        schema::state(input).map_or(0, |name| name.membership.membership.members.len() * 8)
+        schema::state(input).map_or(0, |meta| meta.membership.membership.members.len() * 8)
     });
 }
 
@@ -136,7 +138,7 @@ fn manifests_of_snapshots() {
         };
         assert_eq!(Manifest::decode(&manifest.encode()).unwrap(), manifest);
         let names = manifest.files.iter().map(|file| file.name.len());
-        names.sum::<usize>() + manifest.name.membership.membership.members.len() * 8
+        names.sum::<usize>() + manifest.meta.membership.membership.members.len() * 8
     });
 }
 
@@ -208,7 +210,7 @@ fn databases() {
         let options = Options {
             value_budget_bytes: 100,
         };
-        let Ok(mut machine) = Machine::open(engine, options) else {
+        let Ok(mut machine) = StateMachine::open(engine, options) else {
             return 0;
         };
         drop((machine.warm(10), machine.durable()));
@@ -224,8 +226,8 @@ fn databases() {
                     revision,
                     ..Default::default()
                 };
-                if let Ok(Ok(answer)) = reader.range(&view, &request) {
-                    let records = answer.records.iter();
+                if let Ok(Ok(response)) = reader.range(&view, &request) {
+                    let records = response.records.iter();
                     given += records
                         .map(|record| record.to_key_value().encoded_len())
                         .sum::<usize>();
@@ -240,16 +242,17 @@ fn databases() {
                 .sum::<usize>();
         }
         let _ = reader.hash_kv(&view, 0, &|| true);
-        let _ = reader.hash_whole(&view, &|| true);
+        let _ = reader.hash_all(&view, &|| true);
         if input.len().is_multiple_of(4) {
             given += snapshot_of(&reader);
         }
-        // The sweep comes last, because it removes something. Each step must make progress.
-        let mut sweep = Sweep::new(reader);
-        if sweep.raise_horizon().is_ok() {
-            let mut goes_on = || matches!(sweep.step(2), Ok(Swept { is_done: false, .. }));
-            let has_ended = (0..input.len() + 10).any(|_| !goes_on());
-            assert!(has_ended, "the sweep does not end");
+        // GC comes last, because it removes data. Each step must make progress.
+        let mut gc = GarbageCollector::new(reader);
+        if gc.raise_horizon().is_ok() {
+            let mut should_continue =
+                || matches!(gc.step(2), Ok(GcProgress { is_done: false, .. }));
+            let has_ended = (0..input.len() + 10).any(|_| !should_continue());
+            assert!(has_ended, "GC does not terminate");
         }
         // Each of the requests above may have returned everything.
         given / 25
@@ -277,13 +280,13 @@ fn snapshot_of(reader: &Reader) -> usize {
     }
 }
 
-/// A snapshot that etcd 3.7.3 made.
-const OF_ETCD: &[u8] = include_bytes!("../files/etcd-3.7.3.snapshot");
+/// A snapshot from etcd 3.7.3.
+const ETCD_SNAPSHOT: &[u8] = include_bytes!("../files/etcd-3.7.3.snapshot");
 
 #[test]
 fn databases_of_etcd() {
-    let damaged = |random: &mut StdRng| {
-        let mut file = OF_ETCD.to_vec();
+    let corrupt = |random: &mut StdRng| {
+        let mut file = ETCD_SNAPSHOT.to_vec();
         for _ in 0..random.random_range(1..8) {
             // Not the meta pages: their checksums would stop it.
             let at = random.random_range(8192..file.len() - 8);
@@ -295,26 +298,27 @@ fn databases_of_etcd() {
         }
         file
     };
-    let taken_over = |database: &Database<'_>| -> Result<(Machine, Imported), ImportError> {
-        import::inspect(database)?;
-        let beginning = Beginning {
-            applied: LogId { term: 1, index: 1 },
-            membership: StoredMembership::default(),
-            members: Vec::new(),
-            bump_revision: None,
+    let import_state =
+        |database: &Database<'_>| -> Result<(StateMachine, ImportStats), ImportError> {
+            import::inspect(database)?;
+            let initial_state = InitialState {
+                applied: LogId { term: 1, index: 1 },
+                membership: StoredMembership::default(),
+                members: Vec::new(),
+                bump_revision: None,
+            };
+            let engine = Arc::new(MemoryEngine::new());
+            let imported = import::import(database, &*engine, &initial_state, &mut |_| {})?;
+            Ok((StateMachine::open(engine, Options::default())?, imported))
         };
-        let engine = Arc::new(MemoryEngine::new());
-        let imported = import::import(database, &*engine, &beginning, &mut |_| {})?;
-        Ok((Machine::open(engine, Options::default())?, imported))
-    };
     let taken = Cell::new(0);
-    let cases = fuzz_made("etcd", 5_000, damaged, |input| {
+    let cases = fuzz_generated("etcd", 5_000, corrupt, |input| {
         let database = Database::open(&input).unwrap();
         let _ = status::status(&database, &mut |_| {});
-        let Ok((machine, imported)) = taken_over(&database) else {
+        let Ok((machine, imported)) = import_state(&database) else {
             return 0;
         };
-        // What was taken over can be read, and handed out.
+        // Whatever was imported can be read and exported.
         taken.set(taken.get() + 1);
         let reader = machine.reader();
         let all = RangeRequest {
@@ -325,7 +329,7 @@ fn databases_of_etcd() {
         reader.range(&reader.view(), &all).unwrap().unwrap();
         imported.bytes as usize + snapshot_of(&reader)
     });
-    eprintln!("{} of {cases} taken over", taken.get());
+    eprintln!("{} of {cases} imported", taken.get());
     let few = cases / 50;
     assert!((few..cases - few).contains(&taken.get()) || cases < 1000);
 }
@@ -337,7 +341,7 @@ fn entries_of_the_log() {
         let mut slot = machine.borrow_mut();
         let machine = slot.get_or_insert_with(|| {
             let engine = Arc::new(MemoryEngine::new());
-            Machine::open(engine, Options::default()).unwrap()
+            StateMachine::open(engine, Options::default()).unwrap()
         });
         let index = machine.applied().map_or(1, |applied| applied.index + 1);
         let entry = Entry {
@@ -377,7 +381,7 @@ fn put_segments(disk: &SimFs) -> Vec<u8> {
 
 const SEGMENT: usize = 4096;
 
-/// With the flag, checksums are repaired: a decoder must also withstand what a checksum does not catch.
+/// Builds a disk from fuzz input. With the flag, checksums are repaired, to test what a checksum does not catch.
 fn disk_of(input: &[u8]) -> SimFs {
     let disk = SimFs::new(1);
     let Some((&flags, mut rest)) = input.split_first() else {
@@ -420,11 +424,11 @@ fn repair(bytes: &mut [u8]) {
     }
 }
 
-fn log_options() -> LogOptions {
-    LogOptions {
+fn log_options() -> WalOptions {
+    WalOptions {
         tail_bytes: 0,
         segment_bytes: SEGMENT as u64,
-        ..LogOptions::new(0xc1, 0x3e)
+        ..WalOptions::new(0xc1, 0x3e)
     }
 }
 
@@ -437,7 +441,7 @@ fn entries(term: u64, indexes: std::ops::Range<u64>, size: usize) -> Vec<Entry> 
 }
 
 /// A callback for a write that must succeed.
-fn must() -> holdfast_state::wal::Done {
+fn expect_ok() -> holdfast_state::wal::Callback {
     Box::new(|result| result.unwrap())
 }
 
@@ -448,10 +452,10 @@ fn logs() {
         let disk = disk_of(input);
         let dumped = dump::read(&disk).unwrap().count();
         assert!(dumped <= input.len() + 16);
-        let opened = Log::open(Arc::new(disk.clone()), log_options());
+        let opened = Wal::open(Arc::new(disk.clone()), log_options());
         let (log, mut worker, recovered) = match opened {
             Ok(opened) => opened,
-            Err(LogError::Io { source, .. }) => panic!("{source}"),
+            Err(WalError::Io { source, .. }) => panic!("{source}"),
             Err(_) => return dumped,
         };
         let range = log.range();
@@ -460,7 +464,7 @@ fn logs() {
         if let Ok(entries) = &read {
             assert_eq!(entries.len() as u64, range.end - range.start);
         }
-        // A log that opens also takes new entries, and opens again with them.
+        // A log that opens also accepts new entries, and reopens with them.
         let last = recovered.last.map_or(LogId::default(), |last| last);
         if last.index > u64::MAX / 2 {
             return dumped;
@@ -475,7 +479,7 @@ fn logs() {
         appended.try_recv().unwrap().unwrap();
         drop((log, worker));
         disk.restart();
-        let (log, ..) = Log::open(Arc::new(disk), log_options()).unwrap();
+        let (log, ..) = Wal::open(Arc::new(disk), log_options()).unwrap();
         assert_eq!(
             log.entries(range.end..range.end + 2, usize::MAX).unwrap(),
             new
@@ -484,7 +488,7 @@ fn logs() {
     });
 }
 
-fn number_of(revision: i64) -> Fields<'static> {
+fn fields_at(revision: i64) -> Fields<'static> {
     Fields {
         key: b"key\0with\xffall",
         create_revision: revision / 2,
@@ -651,7 +655,7 @@ fn write_the_corpus() {
         ],
     );
     let value = |op, sub, revision| {
-        built(&|out| schema::put_kv_value(out, op, sub, &Record::new(&number_of(revision))))
+        built(&|out| schema::put_kv_value(out, op, sub, &Record::new(&fields_at(revision))))
     };
     write_corpus(
         "kv-value",
@@ -681,8 +685,8 @@ fn write_the_corpus() {
     );
 
     let engine = Arc::new(MemoryEngine::new());
-    let mut machine = Machine::open(engine.clone(), Options::default()).unwrap();
-    let apply = |machine: &mut Machine, index, payload| {
+    let mut machine = StateMachine::open(engine.clone(), Options::default()).unwrap();
+    let apply = |machine: &mut StateMachine, index, payload| {
         let id = LogId { term: 1, index };
         machine.apply(&[Entry { id, payload }]).unwrap();
     };
@@ -691,7 +695,7 @@ fn write_the_corpus() {
     let mut states = vec![
         built(&|out| schema::put_log_key(out, 77, 3)),
         built(&|out| schema::put_log_value(out, schema::Op::Delete, b"key")),
-        built(&|out| schema::put_level(out, FEATURE_LEVEL)),
+        built(&|out| schema::put_feature_level(out, FEATURE_LEVEL)),
     ];
     apply(&mut machine, 1, Payload::Membership(membership));
     let all = commands();
@@ -709,7 +713,7 @@ fn write_the_corpus() {
         databases.push(built(&|out| put_items(out, &*engine)));
     }
     write_corpus("members", &tables);
-    // Deletions are compacted and half of them swept.
+    // Deletions are compacted, and half of them garbage-collected.
     let compaction = CompactionRequest {
         revision: machine.reader().view().revision,
         physical: true,
@@ -722,33 +726,33 @@ fn write_the_corpus() {
     let mut image = vec![0; checkpoint.manifest().size() as usize];
     checkpoint.read(0, 0, &mut image).unwrap();
     write_corpus("image", &[image]);
-    let mut sweep = Sweep::new(machine.reader());
-    sweep.raise_horizon().unwrap();
-    assert!(!sweep.step(3).unwrap().is_done);
+    let mut gc = GarbageCollector::new(machine.reader());
+    gc.raise_horizon().unwrap();
+    assert!(!gc.step(3).unwrap().is_done);
     databases.push(built(&|out| put_items(out, &*engine)));
     write_corpus("layout", &states);
     write_corpus("database", &databases);
 
     let disk = SimFs::new(1);
-    let (log, mut worker, _) = Log::open(Arc::new(disk.clone()), log_options()).unwrap();
+    let (log, mut worker, _) = Wal::open(Arc::new(disk.clone()), log_options()).unwrap();
     let mut logs = vec![put_segments(&disk)];
     let vote = Vote {
         term: 1,
         voted_for: Some(3),
         committed: true,
     };
-    log.save_vote(vote, must());
-    log.append(entries(1, 0..20, 150), must());
+    log.save_vote(vote, expect_ok());
+    log.append(entries(1, 0..20, 150), expect_ok());
     worker.run_once();
-    log.truncate_after(Some(LogId { term: 1, index: 15 }), must());
-    log.append(entries(2, 16..24, 300), must());
+    log.truncate_after(Some(LogId { term: 1, index: 15 }), expect_ok());
+    log.append(entries(2, 16..24, 300), expect_ok());
     log.save_committed(LogId { term: 1, index: 7 });
     worker.run_once();
     logs.push(put_segments(&disk));
-    log.purge(LogId { term: 2, index: 17 }, must());
-    log.append(entries(2, 24..26, 10), must());
+    log.purge(LogId { term: 2, index: 17 }, expect_ok());
+    log.append(entries(2, 24..26, 10), expect_ok());
     worker.run_once();
-    worker.mark();
+    worker.write_marker();
     logs.push(put_segments(&disk));
     // Each once more with the flag for repaired checksums.
     let mut repaired = logs.clone();

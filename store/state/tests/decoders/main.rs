@@ -1,4 +1,4 @@
-//! Every decoder of bytes from disk, fed with damaged ones: an error, never a panic, a loop or a flood.
+//! Fuzzes every on-disk decoder: corrupt input must cause an error, never a panic, a loop or unbounded output.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 

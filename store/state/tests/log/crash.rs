@@ -1,38 +1,38 @@
-//! Power cuts at any moment: what was acknowledged is there, what is there was written, in order.
+//! Power failures at any point: the recovered log is a prefix of the writes that includes all acknowledged ones.
 //!
 //! `SEED` replays one run.
 
 use holdfast_state::Entry;
 use holdfast_state::fs::SimFs;
-use holdfast_state::wal::{LogError, LogOptions};
+use holdfast_state::wal::{WalError, WalOptions};
 use holdfast_testkit::seeds;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use crate::common::model::{Model, Step, live};
+use crate::common::model::{Model, Step, run_until_crash};
 use crate::common::{entry, open, options};
 
 fn run(seed: u64) {
     let mut random = StdRng::seed_from_u64(seed);
     let disk = SimFs::new(seed);
-    let options = LogOptions {
+    let options = WalOptions {
         tail_bytes: random.random_range(0..3000),
         ..options(4096)
     };
     let mut before = Model::default();
     let mut history: (Vec<Step>, usize) = (Vec::new(), 0);
     let mut synced: Vec<Entry> = Vec::new();
-    for life in 0..4 {
-        // The power may go while the log is being opened, more than once.
+    for generation in 0..4 {
+        // The power may fail repeatedly while the log is being opened.
         let (log, mut worker) = loop {
             if random.random_ratio(1, 3) {
                 disk.cut_power_after(random.random_range(0..12));
             }
             match open(&disk, &options) {
                 Ok((log, worker, _)) => break (log, worker),
-                Err(LogError::Io { .. }) if random.random_bool(0.5) => disk.restart(),
-                Err(LogError::Io { .. }) => disk.crash(),
-                Err(error) => panic!("SEED={seed}, life {life}: {error}"),
+                Err(WalError::Io { .. }) if random.random_bool(0.5) => disk.restart(),
+                Err(WalError::Io { .. }) => disk.crash(),
+                Err(error) => panic!("SEED={seed}, generation {generation}: {error}"),
             }
         };
         let found = Model::read(&log).expect("the log can be read");
@@ -46,8 +46,8 @@ fn run(seed: u64) {
         is_found |= expected == found;
         assert!(
             is_found,
-            "SEED={seed}, life {life}: found last {:?} purged {:?} vote {:?}, after {acknowledged} of {} steps, \
-             which end with last {:?} purged {:?} vote {:?}",
+            "SEED={seed}, generation {generation}: found last {:?} purged {:?} vote {:?}, after {acknowledged} of {} \
+             steps, which end with last {:?} purged {:?} vote {:?}",
             found.last,
             found.purged,
             found.vote,
@@ -76,7 +76,7 @@ fn run(seed: u64) {
         } else if random.random_bool(0.5) {
             disk.fail_sync_after(random.random_range(0..40));
         }
-        history = live(&log, &mut worker, &mut model, &mut random);
+        history = run_until_crash(&log, &mut worker, &mut model, &mut random);
         let end = log.synced_index().map_or(0, |index| index + 1);
         synced = model
             .entries
@@ -92,7 +92,7 @@ fn run(seed: u64) {
 }
 
 #[test]
-fn nothing_acknowledged_is_lost_by_a_power_cut() {
+fn nothing_acknowledged_is_lost_by_a_power_failure() {
     for seed in seeds(2000) {
         // A failed run leaves its seed as the last one.
         eprintln!("SEED={seed}");

@@ -1,13 +1,13 @@
-//! Faults of the disk: a torn tail is cut, damage is refused, a failed sync stops the log.
+//! Disk faults: a torn tail is truncated, corruption is rejected, and a failed sync stops the WAL.
 
 use std::collections::BTreeMap;
 
 use holdfast_state::fs::{SimFs, WalFs};
 use holdfast_state::wal::dump::Content;
-use holdfast_state::wal::{Log, LogError, LogOptions, Worker, dump};
+use holdfast_state::wal::{Wal, WalError, WalOptions, Worker, dump};
 use holdfast_state::{Entry, Vote};
 
-use crate::common::{Results, all, entries, id, must, open, options};
+use crate::common::{Results, all, entries, expect_ok, id, open, options};
 
 const SEGMENT: u64 = 4096;
 const VOTE: Vote = Vote {
@@ -16,26 +16,26 @@ const VOTE: Vote = Vote {
     committed: true,
 };
 
-/// A log of three segments in use and a blank one, with everything acknowledged and marked.
-fn written(disk: &SimFs) -> (Log, Worker, Vec<Entry>) {
+/// Writes three segments and a preallocated one, with everything acknowledged and followed by a sync marker.
+fn written(disk: &SimFs) -> (Wal, Worker, Vec<Entry>) {
     let (log, mut worker, _) = open(disk, &options(SEGMENT)).expect("the log opens");
-    log.save_vote(VOTE, must());
+    log.save_vote(VOTE, expect_ok());
     for start in (0..60).step_by(6) {
-        log.append(entries(1, start..start + 6, 120), must());
+        log.append(entries(1, start..start + 6, 120), expect_ok());
         worker.run_once();
     }
-    worker.mark();
+    worker.write_marker();
     let entries = all(&log).expect("the log can be read");
     (log, worker, entries)
 }
 
 fn segments(disk: &SimFs) -> Vec<String> {
-    let mut names = disk.list().expect("the folder can be listed");
+    let mut names = disk.list().expect("the directory can be listed");
     names.sort();
     names
 }
 
-/// The place after the last byte that is not zero.
+/// The position after the last byte that is not zero.
 fn written_end(disk: &SimFs, name: &str) -> usize {
     disk.contents(name)
         .expect("the segment exists")
@@ -51,36 +51,42 @@ fn active(disk: &SimFs) -> String {
         .expect("a segment is in use")
 }
 
-fn refused(disk: &SimFs) -> LogError {
+fn rejected(disk: &SimFs) -> WalError {
     open(disk, &options(SEGMENT))
         .map(drop)
-        .expect_err("the log is refused")
+        .expect_err("the log is rejected")
 }
 
 #[test]
-fn a_torn_tail_is_cut_and_described() {
+fn a_torn_tail_is_truncated_and_described() {
     let disk = SimFs::new(1);
     let (log, mut worker, acknowledged) = written(&disk);
     let name = active(&disk);
     let synced = written_end(&disk, &name);
-    log.append(entries(1, 60..63, 120), must());
+    log.append(entries(1, 60..63, 120), expect_ok());
     worker.run_once();
     // The second of the three entries did not reach the disk.
     disk.flip(&name, synced + 29 + 149 + 100, 3).unwrap();
 
     let (log, mut worker, recovered) = open(&disk, &options(SEGMENT)).unwrap();
 
-    let cut = recovered.cut.expect("the tail is cut");
-    assert!(cut.file.ends_with(&name), "{cut}");
-    assert!(cut.offset > synced as u64 && cut.bytes > 200, "{cut}");
-    assert!(cut.to_string().contains("checksum"), "{cut}");
+    let torn_tail = recovered.torn_tail.expect("the tail is truncated");
+    assert!(torn_tail.file.ends_with(&name), "{torn_tail}");
+    assert!(
+        torn_tail.offset > synced as u64 && torn_tail.bytes > 200,
+        "{torn_tail}"
+    );
+    assert!(torn_tail.to_string().contains("checksum"), "{torn_tail}");
     assert_eq!(recovered.last, Some(id(1, 60)));
     assert_eq!(log.entries(0..60, usize::MAX).unwrap(), acknowledged);
-    // What lay behind the cut never comes back.
-    log.append(entries(2, 61..62, 120), must());
+    // The truncated entries never reappear.
+    log.append(entries(2, 61..62, 120), expect_ok());
     worker.run_once();
     let (log, _, recovered) = open(&disk, &options(SEGMENT)).unwrap();
-    assert_eq!((recovered.last, recovered.cut), (Some(id(2, 61)), None));
+    assert_eq!(
+        (recovered.last, recovered.torn_tail),
+        (Some(id(2, 61)), None)
+    );
     assert_eq!(
         log.entries(61..62, usize::MAX).unwrap(),
         entries(2, 61..62, 120)
@@ -88,36 +94,36 @@ fn a_torn_tail_is_cut_and_described() {
 }
 
 #[test]
-fn damage_below_a_synced_offset_is_refused_with_file_and_advice() {
+fn corruption_below_a_synced_offset_is_rejected_with_file_and_advice() {
     let disk = SimFs::new(1);
     let (_log, _worker, _) = written(&disk);
     for name in segments(&disk)
         .into_iter()
         .filter(|name| written_end(&disk, name) > 0)
     {
-        let damaged = disk.fork(1);
-        damaged.flip(&name, 400, 0).unwrap();
-        let before = damaged.contents(&name).unwrap();
-        let error = refused(&damaged);
-        assert!(matches!(error, LogError::Damaged { .. }), "{error}");
+        let corrupt = disk.fork(1);
+        corrupt.flip(&name, 400, 0).unwrap();
+        let before = corrupt.contents(&name).unwrap();
+        let error = rejected(&corrupt);
+        assert!(matches!(error, WalError::Corrupt { .. }), "{error}");
         let message = error.to_string();
         assert!(
             message.contains(&name) && message.contains("holdfast dump"),
             "{message}"
         );
         assert_eq!(
-            damaged.contents(&name).unwrap(),
+            corrupt.contents(&name).unwrap(),
             before,
-            "a refused log is left as it is"
+            "a rejected log is not modified"
         );
     }
 }
 
 #[test]
-fn a_flipped_bit_anywhere_is_noticed_or_harmless() {
+fn a_flipped_bit_anywhere_is_detected_or_harmless() {
     let disk = SimFs::new(1);
     let (_log, _worker, acknowledged) = written(&disk);
-    let (mut noticed, mut harmless) = (0, 0);
+    let (mut detected, mut harmless) = (0, 0);
     for name in segments(&disk) {
         for offset in 0..disk.contents(&name).unwrap().len() {
             let flipped = disk.fork(1);
@@ -130,7 +136,7 @@ fn a_flipped_bit_anywhere_is_noticed_or_harmless() {
                         error.to_string().contains(".wal"),
                         "{name} {offset}: {error}"
                     );
-                    noticed += 1;
+                    detected += 1;
                 }
                 Ok((log, _, recovered)) => {
                     assert_eq!(recovered.vote, Some(VOTE), "{name} {offset}");
@@ -141,16 +147,16 @@ fn a_flipped_bit_anywhere_is_noticed_or_harmless() {
         }
     }
     assert!(
-        noticed > 9000,
-        "only {noticed} noticed, {harmless} harmless"
+        detected > 9000,
+        "only {detected} noticed, {harmless} harmless"
     );
 }
 
 #[test]
-fn a_flipped_bit_without_a_mark_costs_at_most_the_last_batch() {
+fn a_flipped_bit_without_a_sync_marker_costs_at_most_the_last_batch() {
     let disk = SimFs::new(1);
     let (log, mut worker, acknowledged) = written(&disk);
-    log.append(entries(1, 60..61, 120), must());
+    log.append(entries(1, 60..61, 120), expect_ok());
     worker.run_once();
     let name = active(&disk);
     for offset in 0..written_end(&disk, &name) {
@@ -163,8 +169,8 @@ fn a_flipped_bit_without_a_mark_costs_at_most_the_last_batch() {
                 "{offset}"
             );
             assert!(
-                recovered.cut.is_some(),
-                "{offset}: what is gone is reported"
+                recovered.torn_tail.is_some(),
+                "{offset}: the loss is reported"
             );
         }
     }
@@ -180,17 +186,17 @@ fn the_error_names_a_missing_segment() {
         .collect();
     assert!(names.len() >= 3);
     for name in &names {
-        let damaged = disk.fork(1);
-        damaged.remove(name).unwrap();
-        let error = refused(&damaged);
-        assert!(matches!(error, LogError::Missing { .. }), "{name}: {error}");
+        let corrupt = disk.fork(1);
+        corrupt.remove(name).unwrap();
+        let error = rejected(&corrupt);
+        assert!(matches!(error, WalError::Missing { .. }), "{name}: {error}");
         assert!(error.to_string().contains(name), "{name}: {error}");
     }
-    let blank = segments(&disk).pop().unwrap();
-    disk.remove(&blank).unwrap();
+    let empty = segments(&disk).pop().unwrap();
+    disk.remove(&empty).unwrap();
     assert!(
         open(&disk, &options(SEGMENT)).is_ok(),
-        "the segment made ahead holds nothing"
+        "the preallocated segment is empty"
     );
 }
 
@@ -200,7 +206,7 @@ fn a_segment_that_a_purge_left_behind_is_not_an_error() {
     let (log, mut worker, _) = written(&disk);
     let (first, second) = (segments(&disk)[0].clone(), segments(&disk)[1].clone());
     let kept = disk.contents(&first).unwrap();
-    log.purge(id(1, 55), must());
+    log.purge(id(1, 55), expect_ok());
     worker.run_once();
     assert!(!disk.list().unwrap().contains(&second));
     // The removal of the first did not reach the disk, that of the second did.
@@ -210,7 +216,7 @@ fn a_segment_that_a_purge_left_behind_is_not_an_error() {
 
     assert_eq!(recovered.last_purged, Some(id(1, 55)));
     assert_eq!(all(&log).unwrap(), entries(1, 56..60, 120));
-    log.append(entries(1, 60..61, 1), must());
+    log.append(entries(1, 60..61, 1), expect_ok());
     worker.run_once();
     assert!(
         !disk.list().unwrap().contains(&first),
@@ -219,27 +225,27 @@ fn a_segment_that_a_purge_left_behind_is_not_an_error() {
 }
 
 #[test]
-fn a_segment_of_another_history_is_refused() {
+fn a_segment_of_another_history_is_rejected() {
     let (disk, other) = (SimFs::new(1), SimFs::new(1));
     let (_log, _worker, _) = written(&disk);
     let (log, mut worker, _) = open(&other, &options(SEGMENT)).unwrap();
     for start in (0..60).step_by(6) {
-        log.append(entries(2, start..start + 6, 120), must());
+        log.append(entries(2, start..start + 6, 120), expect_ok());
         worker.run_once();
     }
     let second = segments(&disk)[1].clone();
     let foreign = other.contents(&second).unwrap();
     disk.open(&second).unwrap().write_at(0, &foreign).unwrap();
-    let error = refused(&disk);
+    let error = rejected(&disk);
     assert!(
-        matches!(error, LogError::Damaged { offset: 0, .. }),
+        matches!(error, WalError::Corrupt { offset: 0, .. }),
         "{error}"
     );
     assert!(error.to_string().contains(&second), "{error}");
 }
 
 #[test]
-fn a_shortened_segment_is_refused() {
+fn a_shortened_segment_is_rejected() {
     let disk = SimFs::new(1);
     let (_log, _worker, _) = written(&disk);
     for name in segments(&disk)
@@ -247,9 +253,9 @@ fn a_shortened_segment_is_refused() {
         .filter(|name| written_end(&disk, name) > 0)
     {
         for size in [4095, 2000, 600] {
-            let damaged = disk.fork(1);
-            damaged.truncate(&name, size).unwrap();
-            let error = refused(&damaged);
+            let corrupt = disk.fork(1);
+            corrupt.truncate(&name, size).unwrap();
+            let error = rejected(&corrupt);
             assert!(error.to_string().contains(&name), "{name} {size}: {error}");
         }
     }
@@ -269,13 +275,13 @@ fn after_a_failed_sync_every_call_fails_and_nothing_is_retried() {
     log.purge(id(1, 3), results.done(3));
     log.truncate_after(Some(id(1, 59)), results.done(4));
     worker.run_once();
-    worker.mark();
+    worker.write_marker();
     assert_eq!(
         results.taken(),
         [(0, false), (1, false), (2, false), (3, false), (4, false)]
     );
     assert_eq!(disk.operations(), operations, "the disk is left alone");
-    assert!(matches!(log.wait_synced(60), Err(LogError::Stopped(_))));
+    assert!(matches!(log.wait_synced(60), Err(WalError::Stopped(_))));
     assert_eq!(
         log.entries(0..60, usize::MAX).unwrap(),
         acknowledged,
@@ -314,11 +320,11 @@ fn a_full_disk_fails_appends_but_loses_no_acknowledged_entry() {
 }
 
 #[test]
-fn an_unreadable_or_changed_entry_is_an_error_and_never_a_short_answer() {
+fn an_unreadable_or_changed_entry_is_an_error_and_never_a_short_read() {
     let disk = SimFs::new(1);
     let (log, _worker, _) = written(&disk);
     drop(log);
-    let options = LogOptions {
+    let options = WalOptions {
         tail_bytes: 0,
         ..options(SEGMENT)
     };
@@ -327,13 +333,13 @@ fn an_unreadable_or_changed_entry_is_an_error_and_never_a_short_answer() {
     disk.make_unreadable(Some(&first));
     assert!(matches!(
         log.entries(0..3, usize::MAX),
-        Err(LogError::Io { .. })
+        Err(WalError::Io { .. })
     ));
     disk.make_unreadable(None);
     disk.flip(&first, 400, 0).unwrap();
     let error = log.entries(0..30, usize::MAX).unwrap_err();
     assert!(
-        matches!(error, LogError::Damaged { .. }) && error.to_string().contains(&first),
+        matches!(error, WalError::Corrupt { .. }) && error.to_string().contains(&first),
         "{error}"
     );
     assert_eq!(
@@ -343,10 +349,10 @@ fn an_unreadable_or_changed_entry_is_an_error_and_never_a_short_answer() {
 }
 
 #[test]
-fn the_dump_continues_after_damage_and_changes_nothing() {
+fn the_dump_continues_after_corruption_and_changes_nothing() {
     let disk = SimFs::new(1);
     let (log, mut worker, _) = written(&disk);
-    log.append(entries(1, 60..63, 120), must());
+    log.append(entries(1, 60..63, 120), expect_ok());
     worker.run_once();
     let (first, last) = (segments(&disk)[0].clone(), active(&disk));
     disk.flip(&first, 400, 0).unwrap();
@@ -366,7 +372,7 @@ fn the_dump_continues_after_damage_and_changes_nothing() {
     for item in &items {
         match &item.content {
             Content::Entry { id, .. } => read.push(id.index),
-            Content::Damage { .. } => damage.push((item.segment.clone(), item.offset)),
+            Content::Corruption { .. } => damage.push((item.segment.clone(), item.offset)),
             Content::TornTail { .. } => torn.push(item.segment.clone()),
             Content::Vote(vote) => {
                 assert_eq!(*vote, VOTE);
@@ -382,7 +388,7 @@ fn the_dump_continues_after_damage_and_changes_nothing() {
     assert_eq!(
         read.len(),
         61,
-        "all but the damaged one and the torn one: {read:?}"
+        "all but the corrupt one and the torn one: {read:?}"
     );
     assert_eq!(snapshot(&disk), before);
 }

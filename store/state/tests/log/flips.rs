@@ -1,6 +1,6 @@
-//! Every single bit of a log flipped: at rest, before a start, and under a running log.
+//! Flips every bit of a WAL, both before it is opened and while it is running.
 //!
-//! A flip is refused with a message that names the file, or it is provably harmless. Nothing wrong is ever served.
+//! A flip either causes an error that names the file, or is harmless. Corrupt data is never returned.
 #![allow(
     clippy::cast_possible_truncation,
     reason = "the numbers of tests are small"
@@ -10,29 +10,29 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use holdfast_state::fs::{SimFs, WalFs};
 use holdfast_state::wal::dump::Content;
-use holdfast_state::wal::{Log, LogError, LogOptions, Worker, dump};
+use holdfast_state::wal::{Wal, WalError, WalOptions, Worker, dump};
 use holdfast_state::{Entry, Membership, Payload, Vote};
 
 use crate::common::model::Model;
-use crate::common::{all, entries, id, must, open, options};
+use crate::common::{all, entries, expect_ok, id, open, options};
 
-fn log_options() -> LogOptions {
-    LogOptions {
+fn log_options() -> WalOptions {
+    WalOptions {
         tail_bytes: 0,
         ..options(4096)
     }
 }
 
-/// A log with records of every kind in two segments and a blank one; everything in it is acknowledged and marked.
-fn written(disk: &SimFs) -> (Log, Worker) {
+/// Writes every record type into two segments and a preallocated one, all acknowledged and followed by a sync marker.
+fn written(disk: &SimFs) -> (Wal, Worker) {
     let (log, mut worker, _) = open(disk, &log_options()).expect("the log opens");
     let vote = |term| Vote {
         term,
         voted_for: Some(3),
         committed: true,
     };
-    log.save_vote(vote(1), must());
-    log.append(entries(1, 0..3, 200), must());
+    log.save_vote(vote(1), expect_ok());
+    log.append(entries(1, 0..3, 200), expect_ok());
     worker.run_once();
     let membership = Membership {
         voters: vec![[1, 2].into()],
@@ -43,23 +43,23 @@ fn written(disk: &SimFs) -> (Log, Worker) {
         id: id(1, index),
         payload,
     });
-    log.append(special.collect(), must());
-    log.append(entries(1, 5..9, 300), must());
+    log.append(special.collect(), expect_ok());
+    log.append(entries(1, 5..9, 300), expect_ok());
     worker.run_once();
-    log.truncate_after(Some(id(1, 7)), must());
-    log.save_vote(vote(2), must());
-    log.append(entries(2, 8..13, 300), must());
-    log.purge(id(1, 1), must());
+    log.truncate_after(Some(id(1, 7)), expect_ok());
+    log.save_vote(vote(2), expect_ok());
+    log.append(entries(2, 8..13, 300), expect_ok());
+    log.purge(id(1, 1), expect_ok());
     log.save_committed(id(1, 7));
     worker.run_once();
-    log.append(entries(2, 13..15, 100), must());
+    log.append(entries(2, 13..15, 100), expect_ok());
     worker.run_once();
-    worker.mark();
+    worker.write_marker();
     (log, worker)
 }
 
 fn segments(disk: &SimFs) -> Vec<(String, usize)> {
-    let mut names = disk.list().expect("the folder can be listed");
+    let mut names = disk.list().expect("the directory can be listed");
     names.sort();
     let size = |name: &str| disk.contents(name).expect("it is there").len();
     names
@@ -69,7 +69,7 @@ fn segments(disk: &SimFs) -> Vec<(String, usize)> {
         .collect()
 }
 
-/// Calls `check` for each bit of the log, on as many threads as there are.
+/// Calls `check` for each bit of the log, on all cores.
 fn for_each_bit(disk: &SimFs, check: &(dyn Fn(&str, usize, u8) + Sync)) -> u64 {
     let bits: Vec<_> = segments(disk)
         .into_iter()
@@ -92,12 +92,12 @@ fn for_each_bit(disk: &SimFs, check: &(dyn Fn(&str, usize, u8) + Sync)) -> u64 {
 }
 
 #[test]
-fn a_flipped_bit_is_refused_at_the_start_or_changes_nothing() {
+fn a_flipped_bit_is_rejected_at_the_start_or_changes_nothing() {
     let disk = SimFs::new(1);
     let (log, worker) = written(&disk);
     let expected = Model::read(&log).expect("the log can be read");
     drop((log, worker));
-    let (refused, cut, clean) = (AtomicU64::new(0), AtomicU64::new(0), AtomicU64::new(0));
+    let (rejected, torn_tail, clean) = (AtomicU64::new(0), AtomicU64::new(0), AtomicU64::new(0));
     let flips = for_each_bit(&disk, &|name, byte, bit| {
         let what = format!("{name}, byte {byte}, bit {bit}");
         let disk = disk.duplicate();
@@ -105,16 +105,22 @@ fn a_flipped_bit_is_refused_at_the_start_or_changes_nothing() {
         match open(&disk, &log_options()) {
             Err(error) => {
                 assert!(error.to_string().contains(".wal"), "{what}: {error}");
-                assert!(!matches!(error, LogError::Io { .. }), "{what}: {error}");
-                refused.fetch_add(1, Ordering::Relaxed);
-                // The dump reads on all the same, and reports where the damage is.
+                assert!(!matches!(error, WalError::Io { .. }), "{what}: {error}");
+                rejected.fetch_add(1, Ordering::Relaxed);
+                // The dump still continues, and reports where the corruption is.
                 let items: Vec<_> = dump::read(&disk).expect("it can be listed").collect();
-                let tells = items.iter().any(|item| {
+                let is_reported = items.iter().any(|item| {
                     let content = &item.content;
-                    matches!(content, Content::Damage { .. } | Content::TornTail { .. })
+                    matches!(
+                        content,
+                        Content::Corruption { .. } | Content::TornTail { .. }
+                    )
                 });
-                let is_foreign = matches!(error, LogError::Foreign { .. });
-                assert!(tells || is_foreign, "{what}: {error}, but not in the dump");
+                let is_id_mismatch = matches!(error, WalError::IdMismatch { .. });
+                assert!(
+                    is_reported || is_id_mismatch,
+                    "{what}: {error}, but not in the dump"
+                );
             }
             Ok((log, _worker, recovered)) => {
                 assert_eq!(
@@ -122,9 +128,9 @@ fn a_flipped_bit_is_refused_at_the_start_or_changes_nothing() {
                     expected,
                     "{what}"
                 );
-                // Beyond the mark nothing is known: the end of the log, or zeros that were never written.
-                let counter = if recovered.cut.is_some() {
-                    &cut
+                // Nothing is known past the sync marker: this is the end of the log, or zeros that were never written.
+                let counter = if recovered.torn_tail.is_some() {
+                    &torn_tail
                 } else {
                     &clean
                 };
@@ -132,12 +138,12 @@ fn a_flipped_bit_is_refused_at_the_start_or_changes_nothing() {
             }
         }
     });
-    let (refused, cut) = (refused.into_inner(), cut.into_inner());
+    let (rejected, torn_tail) = (rejected.into_inner(), torn_tail.into_inner());
     let clean = clean.into_inner();
     eprintln!(
-        "{flips} flips: {refused} refused, {cut} behind the end and cut, {clean} without effect"
+        "{flips} flips: {rejected} rejected, {torn_tail} past the end and truncated, {clean} without effect"
     );
-    assert!(refused > 10_000 && cut > 10_000);
+    assert!(rejected > 10_000 && torn_tail > 10_000);
 }
 
 #[test]
@@ -145,16 +151,16 @@ fn a_bit_flipped_under_a_running_log_is_never_served() {
     let disk = SimFs::new(1);
     let (log, _worker) = written(&disk);
     let expected = all(&log).expect("the log can be read");
-    let (mut refused, mut harmless) = (0, 0);
+    let (mut rejected, mut harmless) = (0, 0);
     for (name, size) in segments(&disk) {
         for bit in 0..size * 8 {
             disk.flip(&name, bit / 8, (bit % 8) as u8)
                 .expect("it is there");
             match all(&log) {
                 Err(error) => {
-                    assert!(matches!(error, LogError::Damaged { .. }), "{error}");
+                    assert!(matches!(error, WalError::Corrupt { .. }), "{error}");
                     assert!(error.to_string().contains(&name), "{error}");
-                    refused += 1;
+                    rejected += 1;
                 }
                 Ok(found) => {
                     assert_eq!(found, expected, "{name}, bit {bit}");
@@ -165,6 +171,6 @@ fn a_bit_flipped_under_a_running_log_is_never_served() {
                 .expect("it is there");
         }
     }
-    eprintln!("{refused} refused, {harmless} outside of entries");
-    assert!(refused > 10_000, "{refused}");
+    eprintln!("{rejected} rejected, {harmless} outside of entries");
+    assert!(rejected > 10_000, "{rejected}");
 }

@@ -1,4 +1,4 @@
-//! The raft log on disk: what was acknowledged is there after every fault, and damage is never served.
+//! The WAL: acknowledged writes survive every fault, and corrupt data is never returned.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 

@@ -1,14 +1,14 @@
-//! What is written to the log is there after a restart, in the order of the calls.
+//! Writes to the WAL survive a restart, in call order.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use holdfast_state::fs::{SimFs, WalFs, observed};
-use holdfast_state::wal::{Log, LogError, LogOptions};
+use holdfast_state::wal::{Wal, WalError, WalOptions};
 use holdfast_state::{Entry, Membership, Payload, Vote};
 
-use crate::common::{Results, all, commands, entries, entry, id, must, open, options};
+use crate::common::{Results, all, commands, entries, entry, expect_ok, id, open, options};
 
 const SEGMENT: u64 = 4096;
 
@@ -47,7 +47,7 @@ fn every_kind_of_payload_is_read_back_as_written() {
             payload,
         })
         .collect();
-    log.append(written.clone(), must());
+    log.append(written.clone(), expect_ok());
     assert_eq!(
         all(&log).unwrap(),
         written,
@@ -70,19 +70,19 @@ fn vote_committed_truncation_and_purge_are_recovered() {
         voted_for: Some(0x3e),
         committed: true,
     };
-    log.append(entries(1, 0..10, 50), must());
+    log.append(entries(1, 0..10, 50), expect_ok());
     log.save_vote(
         Vote {
             term: 1,
             voted_for: None,
             committed: false,
         },
-        must(),
+        expect_ok(),
     );
-    log.truncate_after(Some(id(1, 6)), must());
-    log.append(entries(2, 7..9, 50), must());
-    log.save_vote(vote, must());
-    log.purge(id(1, 2), must());
+    log.truncate_after(Some(id(1, 6)), expect_ok());
+    log.append(entries(2, 7..9, 50), expect_ok());
+    log.save_vote(vote, expect_ok());
+    log.purge(id(1, 2), expect_ok());
     log.save_committed(id(1, 5));
     assert_eq!(worker.run_once(), 6);
 
@@ -96,7 +96,7 @@ fn vote_committed_truncation_and_purge_are_recovered() {
         (recovered.last, recovered.committed),
         (Some(id(2, 8)), Some(id(1, 5)))
     );
-    assert_eq!(recovered.cut, None);
+    assert_eq!(recovered.torn_tail, None);
     assert_eq!((log.range(), log.synced_index()), (3..9, Some(8)));
     assert_eq!(
         all(&log).unwrap(),
@@ -105,18 +105,18 @@ fn vote_committed_truncation_and_purge_are_recovered() {
 }
 
 #[test]
-fn a_mark_saves_the_committed_id_but_never_one_after_the_last_entry() {
+fn a_sync_marker_saves_the_committed_id_but_never_one_after_the_last_entry() {
     let disk = SimFs::new(1);
     let (log, mut worker, _) = open(&disk, &options(SEGMENT)).unwrap();
-    log.append(entries(1, 0..3, 10), must());
+    log.append(entries(1, 0..3, 10), expect_ok());
     worker.run_once();
     log.save_committed(id(1, 7));
     assert_eq!(worker.run_once(), 0, "it has no sync of its own");
-    worker.mark();
+    worker.write_marker();
 
     let (log, mut worker, recovered) = open(&disk, &options(SEGMENT)).unwrap();
     assert_eq!(recovered.committed, Some(id(1, 2)));
-    log.append(entries(2, 3..10, 10), must());
+    log.append(entries(2, 3..10, 10), expect_ok());
     worker.run_once();
 
     let (_, _, recovered) = open(&disk, &options(SEGMENT)).unwrap();
@@ -131,13 +131,13 @@ fn a_mark_saves_the_committed_id_but_never_one_after_the_last_entry() {
 fn after_a_purge_beyond_its_last_entry_the_log_is_empty_and_continues_there() {
     let disk = SimFs::new(1);
     let (log, mut worker, _) = open(&disk, &options(SEGMENT)).unwrap();
-    log.append(entries(1, 0..5, 10), must());
-    log.purge(id(3, 99), must());
+    log.append(entries(1, 0..5, 10), expect_ok());
+    log.purge(id(3, 99), expect_ok());
     assert_eq!(
         (log.last(), log.range(), log.synced_index()),
         (Some(id(3, 99)), 100..100, Some(99))
     );
-    log.append(entries(3, 100..102, 10), must());
+    log.append(entries(3, 100..102, 10), expect_ok());
     worker.run_once();
 
     let (log, _worker, recovered) = open(&disk, &options(SEGMENT)).unwrap();
@@ -158,7 +158,7 @@ fn a_log_with_many_segments_is_recovered_and_a_purge_removes_whole_segments() {
     let options = options(SEGMENT);
     let (log, mut worker, _) = open(&disk, &options).unwrap();
     for start in (0..200).step_by(10) {
-        log.append(entries(1, start..start + 10, 100), must());
+        log.append(entries(1, start..start + 10, 100), expect_ok());
         worker.run_once();
     }
     let before = disk.list().unwrap().len();
@@ -167,7 +167,7 @@ fn a_log_with_many_segments_is_recovered_and_a_purge_removes_whole_segments() {
     let (log, mut worker, recovered) = open(&disk, &options).unwrap();
     assert_eq!(recovered.last, Some(id(1, 199)));
     assert_eq!(all(&log).unwrap(), entries(1, 0..200, 100));
-    log.purge(id(1, 180), must());
+    log.purge(id(1, 180), expect_ok());
     worker.run_once();
     let after = disk.list().unwrap().len();
     assert!(after < before && after <= 3, "{after} segments left");
@@ -188,7 +188,7 @@ fn an_entry_larger_than_a_segment_is_kept() {
         entry(1, 2, 10),
         entry(1, 3, 50_000),
     ];
-    log.append(written.clone(), must());
+    log.append(written.clone(), expect_ok());
     worker.run_once();
 
     let (log, _worker, _) = open(&disk, &options(SEGMENT)).unwrap();
@@ -200,7 +200,7 @@ fn the_next_segment_is_created_in_advance() {
     let disk = SimFs::new(1);
     let (log, mut worker, _) = open(&disk, &options(SEGMENT)).unwrap();
     // Opening does not wait for it; the first step of the worker does.
-    log.append(entries(1, 0..3, 100), must());
+    log.append(entries(1, 0..3, 100), expect_ok());
     worker.run_once();
     for start in (3..60).step_by(3) {
         let last = disk.list().unwrap().into_iter().max().unwrap();
@@ -208,7 +208,7 @@ fn the_next_segment_is_created_in_advance() {
             disk.contents(&last).unwrap().iter().all(|byte| *byte == 0),
             "{last} is in use already"
         );
-        log.append(entries(1, start..start + 3, 100), must());
+        log.append(entries(1, start..start + 3, 100), expect_ok());
         worker.run_once();
     }
 }
@@ -217,7 +217,7 @@ fn the_next_segment_is_created_in_advance() {
 fn the_first_segments_double_until_they_have_the_full_size() {
     let disk = SimFs::new(1);
     let (log, mut worker, _) = open(&disk, &options(12 << 20)).unwrap();
-    log.append(entries(1, 0..5, 1 << 20), must());
+    log.append(entries(1, 0..5, 1 << 20), expect_ok());
     worker.run_once();
     let mut names = disk.list().unwrap();
     names.sort();
@@ -230,7 +230,7 @@ fn an_entry_that_is_too_large_for_a_first_segment_gets_one_of_the_full_size() {
     let disk = SimFs::new(1);
     let (log, mut worker, _) = open(&disk, &options(12 << 20)).unwrap();
     for (indexes, size) in [(0..1, 100), (1..2, 9 << 20)] {
-        log.append(entries(1, indexes, size), must());
+        log.append(entries(1, indexes, size), expect_ok());
         worker.run_once();
     }
     assert_eq!(disk.contents("0000000002.wal").unwrap().len(), 12 << 20);
@@ -239,12 +239,12 @@ fn an_entry_that_is_too_large_for_a_first_segment_gets_one_of_the_full_size() {
 }
 
 #[test]
-fn a_start_clears_stray_bytes_anywhere_in_a_large_next_segment() {
+fn a_restart_clears_stray_bytes_anywhere_in_a_large_next_segment() {
     const LARGE: usize = 600 << 10;
     for at in [0, (256 << 10) - 1, 256 << 10, LARGE - 1] {
         let disk = SimFs::new(1);
         let (log, mut worker, _) = open(&disk, &options(LARGE as u64)).unwrap();
-        log.append(entries(1, 0..3, 100), must());
+        log.append(entries(1, 0..3, 100), expect_ok());
         worker.run_once();
         drop((log, worker));
         let next = disk.list().unwrap().into_iter().max().unwrap();
@@ -259,14 +259,14 @@ fn reads_return_all_entries_unless_the_byte_limit_stops_them() {
     let disk = SimFs::new(1);
     let (log, mut worker, _) = open(
         &disk,
-        &LogOptions {
+        &WalOptions {
             tail_bytes: 2000,
             ..options(SEGMENT)
         },
     )
     .unwrap();
     for start in (0..100).step_by(4) {
-        log.append(entries(1, start..start + 4, 100), must());
+        log.append(entries(1, start..start + 4, 100), expect_ok());
         worker.run_once();
     }
     let read = |range, max_bytes| log.entries(range, max_bytes).unwrap();
@@ -283,13 +283,13 @@ fn reads_return_all_entries_unless_the_byte_limit_stops_them() {
     );
     assert_eq!(read(97..100, 299), entries(1, 97..99, 100), "from memory");
     assert_eq!(read(50..90, 0), entries(1, 50..51, 100), "one at least");
-    log.purge(id(1, 9), must());
+    log.purge(id(1, 9), expect_ok());
     for range in [0..20, 9..10, 90..101, 100..101, 200..300] {
         let error = log.entries(range.clone(), usize::MAX).unwrap_err();
         assert!(
             matches!(
                 error,
-                LogError::Absent {
+                WalError::Unavailable {
                     first: 10,
                     end: 100,
                     ..
@@ -302,28 +302,28 @@ fn reads_return_all_entries_unless_the_byte_limit_stops_them() {
 
 #[test]
 fn entries_that_are_replaced_during_a_sync_do_not_count_as_synced() {
-    let log: Arc<OnceLock<Log>> = Arc::default();
+    let log: Arc<OnceLock<Wal>> = Arc::default();
     let (other, calls) = (Arc::clone(&log), AtomicU64::new(0));
     let around_sync = move |sync: &mut dyn FnMut() -> std::io::Result<()>| {
         if let Some(log) = other.get()
             && calls.fetch_add(1, Ordering::Relaxed) == 0
         {
-            log.truncate_after(Some(id(1, 1)), must());
-            log.append(entries(2, 2..4, 10), must());
+            log.truncate_after(Some(id(1, 1)), expect_ok());
+            log.append(entries(2, 2..4, 10), expect_ok());
         }
         sync()
     };
     let fs = observed(Arc::new(SimFs::new(1)), Arc::new(around_sync));
-    let (opened, mut worker, _) = Log::open(
+    let (opened, mut worker, _) = Wal::open(
         fs,
-        LogOptions {
+        WalOptions {
             tail_bytes: 0,
             ..options(SEGMENT)
         },
     )
     .unwrap();
     let log = log.get_or_init(|| opened);
-    log.append(entries(1, 0..4, 10), must());
+    log.append(entries(1, 0..4, 10), expect_ok());
 
     worker.run_once();
     assert_eq!((log.last(), log.synced_index()), (Some(id(2, 3)), Some(1)));
@@ -343,7 +343,7 @@ fn entries_that_are_replaced_during_a_sync_do_not_count_as_synced() {
 #[test]
 fn a_queued_purge_removes_no_segment_that_the_durable_log_still_needs() {
     let disk = SimFs::new(1);
-    let log: Arc<OnceLock<Log>> = Arc::default();
+    let log: Arc<OnceLock<Wal>> = Arc::default();
     let (other, is_purging) = (Arc::clone(&log), Arc::new(AtomicBool::new(false)));
     let purge_now = Arc::clone(&is_purging);
     let around_sync = move |sync: &mut dyn FnMut() -> std::io::Result<()>| {
@@ -355,14 +355,14 @@ fn a_queued_purge_removes_no_segment_that_the_durable_log_still_needs() {
         sync()
     };
     let fs = observed(Arc::new(disk.clone()), Arc::new(around_sync));
-    let (opened, mut worker, _) = Log::open(fs, options(SEGMENT)).unwrap();
+    let (opened, mut worker, _) = Wal::open(fs, options(SEGMENT)).unwrap();
     let log = log.get_or_init(|| opened);
     for start in (0..100).step_by(10) {
-        log.append(entries(1, start..start + 10, 100), must());
+        log.append(entries(1, start..start + 10, 100), expect_ok());
         worker.run_once();
     }
     is_purging.store(true, Ordering::Relaxed);
-    log.purge(id(1, 10), must());
+    log.purge(id(1, 10), expect_ok());
     worker.run_once();
     assert_eq!(log.last_purged(), Some(id(1, 90)));
     disk.crash();
@@ -377,7 +377,7 @@ fn bytes_since_counts_what_a_restart_would_replay() {
     let disk = SimFs::new(1);
     let (log, mut worker, _) = open(&disk, &options(SEGMENT)).unwrap();
     for start in (0..100).step_by(10) {
-        log.append(entries(1, start..start + 10, 100), must());
+        log.append(entries(1, start..start + 10, 100), expect_ok());
         worker.run_once();
     }
     let behind_half = log.bytes_since(49);
@@ -420,7 +420,7 @@ fn callbacks_come_in_order_after_the_sync() {
 }
 
 #[test]
-fn an_append_that_leaves_a_gap_is_refused_and_stops_the_log() {
+fn an_append_that_leaves_a_gap_is_rejected_and_stops_the_log() {
     let disk = SimFs::new(1);
     let (log, mut worker, _) = open(&disk, &options(SEGMENT)).unwrap();
     let results = Results::default();
@@ -434,10 +434,10 @@ fn an_append_that_leaves_a_gap_is_refused_and_stops_the_log() {
 }
 
 #[test]
-fn another_members_log_is_refused() {
+fn another_members_log_is_rejected() {
     let disk = SimFs::new(1);
     drop(open(&disk, &options(SEGMENT)).unwrap());
-    let other = LogOptions {
+    let other = WalOptions {
         member_id: 0x99,
         ..options(SEGMENT)
     };
@@ -445,7 +445,7 @@ fn another_members_log_is_refused() {
     assert!(
         matches!(
             error,
-            LogError::Foreign {
+            WalError::IdMismatch {
                 found_member: 0x3e,
                 member: 0x99,
                 ..

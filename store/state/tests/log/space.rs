@@ -1,4 +1,4 @@
-//! A log whose disk has no space for the next segment: it waits, loses nothing, and goes on.
+//! A WAL whose disk has no space for the next segment waits, loses nothing, and then continues.
 
 #![allow(
     clippy::disallowed_methods,
@@ -13,28 +13,28 @@ use std::time::Duration;
 
 use holdfast_state::Vote;
 use holdfast_state::fs::{SimFs, WalFile, WalFs};
-use holdfast_state::wal::Log;
+use holdfast_state::wal::Wal;
 use holdfast_testkit::eventually;
 
 use crate::common::{Results, all, entries, options};
 
-/// A folder in which no file can be made while the disk is full. Existing files can be written: their blocks are taken.
+/// A directory in which file creation fails while the disk is full. Existing, preallocated files can be written.
 #[derive(Clone)]
-struct Scarce {
+struct FullDisk {
     inner: SimFs,
     is_full: Arc<AtomicBool>,
-    refused: Arc<AtomicUsize>,
-    /// The threads that made files.
-    makers: Arc<Mutex<Vec<ThreadId>>>,
+    rejected: Arc<AtomicUsize>,
+    /// The threads that created files.
+    creators: Arc<Mutex<Vec<ThreadId>>>,
 }
 
-impl Scarce {
+impl FullDisk {
     fn new() -> Self {
         Self {
             inner: SimFs::new(1),
             is_full: Arc::default(),
-            refused: Arc::default(),
-            makers: Arc::default(),
+            rejected: Arc::default(),
+            creators: Arc::default(),
         }
     }
 
@@ -43,17 +43,17 @@ impl Scarce {
     }
 }
 
-impl WalFs for Scarce {
+impl WalFs for FullDisk {
     fn list(&self) -> io::Result<Vec<String>> {
         self.inner.list()
     }
 
     fn create(&self, name: &str) -> io::Result<Arc<dyn WalFile>> {
         if self.is_full.load(Ordering::Relaxed) {
-            self.refused.fetch_add(1, Ordering::Relaxed);
+            self.rejected.fetch_add(1, Ordering::Relaxed);
             return Err(io::ErrorKind::StorageFull.into());
         }
-        self.makers
+        self.creators
             .lock()
             .unwrap()
             .push(std::thread::current().id());
@@ -83,8 +83,8 @@ impl WalFs for Scarce {
 
 #[test]
 fn the_log_waits_while_the_disk_is_full_and_then_continues() {
-    let disk = Scarce::new();
-    let open = || Log::open(Arc::new(disk.clone()), options(16 << 10)).unwrap();
+    let disk = FullDisk::new();
+    let open = || Wal::open(Arc::new(disk.clone()), options(16 << 10)).unwrap();
     let (log, worker, _) = open();
     let thread = std::thread::spawn(move || worker.run());
     eventually("the next segment", || log.is_next_ready());
@@ -96,20 +96,22 @@ fn the_log_waits_while_the_disk_is_full_and_then_continues() {
     eventually("the log to run out of segments", || {
         log.append(entries(1, appended..appended + 1, 1000), results.done(0));
         appended += 1;
-        log.is_starved()
+        log.is_waiting_for_space()
     });
     assert!(!log.is_next_ready());
     let acknowledged = results.taken().len() as u64;
     assert!(acknowledged < appended && log.failure().is_none());
     assert_eq!(log.synced_index(), acknowledged.checked_sub(1));
-    // What waits is not acknowledged, and can be read.
-    eventually("several tries", || disk.refused.load(Ordering::Relaxed) > 2);
+    // Pending entries are not acknowledged, but can be read.
+    eventually("several tries", || {
+        disk.rejected.load(Ordering::Relaxed) > 2
+    });
     assert_eq!(all(&log).unwrap(), entries(1, 0..appended, 1000));
     assert_eq!(results.taken().len(), 0);
 
     disk.fill(false);
     log.wait_synced(appended - 1).unwrap();
-    assert!(!log.is_starved());
+    assert!(!log.is_waiting_for_space());
     eventually("the next segment", || log.is_next_ready());
     log.append(entries(1, appended..appended + 40, 1000), results.done(0));
     log.wait_synced(appended + 39).unwrap();
@@ -117,21 +119,21 @@ fn the_log_waits_while_the_disk_is_full_and_then_continues() {
     drop(log);
     thread.join().unwrap();
     let (log, _worker, recovered) = open();
-    assert_eq!(recovered.cut, None);
+    assert_eq!(recovered.torn_tail, None);
     assert_eq!(all(&log).unwrap(), entries(1, 0..appended + 40, 1000));
 }
 
 #[test]
 fn a_log_that_waits_for_space_can_be_closed() {
-    let disk = Scarce::new();
-    let open = || Log::open(Arc::new(disk.clone()), options(16 << 10)).unwrap();
+    let disk = FullDisk::new();
+    let open = || Wal::open(Arc::new(disk.clone()), options(16 << 10)).unwrap();
     let (log, worker, _) = open();
     let thread = std::thread::spawn(move || worker.run());
     eventually("the next segment", || log.is_next_ready());
     disk.fill(true);
     let results = Results::default();
     let mut appended = 0;
-    while !log.is_starved() {
+    while !log.is_waiting_for_space() {
         log.append(entries(1, appended..appended + 1, 1000), results.done(0));
         appended += 1;
         std::thread::sleep(Duration::from_millis(1));
@@ -140,7 +142,7 @@ fn a_log_that_waits_for_space_can_be_closed() {
     thread.join().unwrap();
     let results = results.taken();
     let acknowledged = results.iter().filter(|(_, is_ok)| *is_ok).count() as u64;
-    assert_eq!(results.len() as u64, appended, "nobody is left waiting");
+    assert_eq!(results.len() as u64, appended, "every callback was called");
     assert!(acknowledged < appended);
     drop(log);
 
@@ -153,15 +155,15 @@ fn a_log_that_waits_for_space_can_be_closed() {
 
 #[test]
 fn a_completely_full_log_opens_again_and_saves_votes_without_free_space() {
-    let disk = Scarce::new();
-    let open = || Log::open(Arc::new(disk.clone()), options(16 << 10)).unwrap();
+    let disk = FullDisk::new();
+    let open = || Wal::open(Arc::new(disk.clone()), options(16 << 10)).unwrap();
     let (log, worker, _) = open();
     let thread = std::thread::spawn(move || worker.run());
     eventually("the next segment", || log.is_next_ready());
     disk.fill(true);
     let results = Results::default();
     let mut appended = 0;
-    while !log.is_starved() {
+    while !log.is_waiting_for_space() {
         // So small that hardly a byte of the segment is left over.
         log.append(entries(1, appended..appended + 1, 1), results.done(0));
         appended += 1;
@@ -182,7 +184,10 @@ fn a_completely_full_log_opens_again_and_saves_votes_without_free_space() {
         };
         log.save_vote(vote, voted.done(0));
         eventually("the vote", || {
-            assert!(!log.is_starved(), "the vote of term {term} waits for space");
+            assert!(
+                !log.is_waiting_for_space(),
+                "the vote of term {term} waits for space"
+            );
             !voted.taken().is_empty()
         });
         log.close();
@@ -191,17 +196,17 @@ fn a_completely_full_log_opens_again_and_saves_votes_without_free_space() {
 }
 
 #[test]
-fn the_first_writes_after_a_start_do_not_wait_for_the_next_segment() {
+fn the_first_writes_after_a_restart_do_not_wait_for_the_next_segment() {
     for _ in 0..50 {
-        let fs = Scarce::new();
+        let fs = FullDisk::new();
         let (log, worker, _) = crate::common::open(&fs, &options(1 << 20)).unwrap();
-        // Queued before the worker begins, as the vote of a member that was alone.
-        log.append(entries(1, 0..1, 10), crate::common::must());
+        // Queued before the worker starts, like the vote of a single-node cluster.
+        log.append(entries(1, 0..1, 10), crate::common::expect_ok());
         let thread = std::thread::spawn(move || worker.run());
         let writer = thread.thread().id();
         log.wait_synced(0).unwrap();
         log.close();
         thread.join().unwrap();
-        assert!(!fs.makers.lock().unwrap().contains(&writer));
+        assert!(!fs.creators.lock().unwrap().contains(&writer));
     }
 }

@@ -1,60 +1,60 @@
-//! Recorded runs of the log, with the power cut before every single operation on the disk. If few sectors and names
-//! were not synced, every subset of them is tried, else the typical subsets and some at random.
+//! Replays runs of the WAL with a power failure before every disk operation. If few sectors and directory entries are
+//! unsynced, every subset of them is tried; otherwise the typical subsets and some random ones.
 //!
 //! `SEED` replays one run, `RUNS` sets how many there are.
 
 use std::collections::BTreeSet;
 
 use holdfast_state::fs::{InDoubt, SimFs};
-use holdfast_state::wal::{Log, LogOptions, Worker};
+use holdfast_state::wal::{Wal, WalOptions, Worker};
 use holdfast_testkit::{from_env, seeds};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use crate::common::model::{Model, Step, live};
-use crate::common::{entries, must, open, options};
+use crate::common::model::{Model, Step, run_until_crash};
+use crate::common::{entries, expect_ok, open, options};
 
 /// Runs in CI.
 const RUNS: u64 = 40;
-/// Up to so many things in doubt, every subset is tried.
+/// With up to this many unsynced changes, every subset is tried.
 const ALL_SUBSETS: usize = 9;
-/// Beyond that, so many random subsets are tried.
+/// With more, this many random subsets are tried.
 const SOME_SUBSETS: usize = 24;
 /// Sectors of a block of 4 KiB, which some disks write as a whole.
 const BLOCK: usize = 8;
 
-/// Segments of so many blocks. A batch is written together with the block that it begins in; in a segment of a single
-/// block, that is always the first block.
-fn log_options(blocks: u64) -> LogOptions {
-    LogOptions {
+/// Options for segments of `blocks` blocks. A batch is written together with the block that it starts in; in a
+/// single-block segment, that is always the first block.
+fn log_options(blocks: u64) -> WalOptions {
+    WalOptions {
         tail_bytes: 0,
         ..options(4096 * blocks)
     }
 }
 
-fn reopened(disk: &SimFs, what: &str) -> (Log, Worker, Model, bool) {
+fn reopened(disk: &SimFs, what: &str) -> (Wal, Worker, Model, bool) {
     let (log, worker, recovered) =
         open(disk, &log_options(1)).unwrap_or_else(|error| panic!("{what}: {error}"));
     let found = Model::read(&log).unwrap_or_else(|error| panic!("{what}: {error}"));
-    (log, worker, found, recovered.cut.is_some())
+    (log, worker, found, recovered.torn_tail.is_some())
 }
 
-/// What one power cut may leave: the state after any step from the last acknowledged one on.
-struct Cut {
+/// A disk after a power failure, and the allowed states: those from the last acknowledged step on.
+struct PowerFailure {
     disk: SimFs,
     allowed: Vec<Model>,
-    /// The run came to its end before the cut.
+    /// Whether the run finished before the power failure.
     is_last: bool,
 }
 
-/// Plays the run of `seed` until the power goes before the operation `operation`.
-fn play(seed: u64, operation: u64) -> Cut {
+/// Replays the run of `seed` until the power fails before `operation`.
+fn play(seed: u64, operation: u64) -> PowerFailure {
     let mut random = StdRng::seed_from_u64(seed);
     let disk = SimFs::new(seed);
     disk.cut_power_after(operation);
     let mut model = Model::default();
     let (steps, acknowledged) = match open(&disk, &log_options(1 + seed % 2)) {
-        Ok((log, mut worker, _)) => live(&log, &mut worker, &mut model, &mut random),
+        Ok((log, mut worker, _)) => run_until_crash(&log, &mut worker, &mut model, &mut random),
         Err(_) => (Vec::<Step>::new(), 0),
     };
     let mut state = Model::default();
@@ -67,14 +67,14 @@ fn play(seed: u64, operation: u64) -> Cut {
     }
     allowed.push(state);
     let is_last = disk.operations() < operation;
-    Cut {
+    PowerFailure {
         disk,
         allowed,
         is_last,
     }
 }
 
-/// The subsets to try. Each says which things are kept.
+/// Returns the subsets to try, as masks of the changes that are kept.
 fn subsets(in_doubt: &[InDoubt], random: &mut StdRng) -> BTreeSet<Vec<bool>> {
     let count = in_doubt.len();
     if count <= ALL_SUBSETS {
@@ -85,11 +85,11 @@ fn subsets(in_doubt: &[InDoubt], random: &mut StdRng) -> BTreeSet<Vec<bool>> {
     }
     let by = |keeps: &dyn Fn(usize) -> bool| (0..count).map(keeps).collect::<Vec<bool>>();
     let mut chosen = BTreeSet::from([by(&|_| true), by(&|_| false)]);
-    for place in 0..count {
-        chosen.insert(by(&|nth| nth == place));
-        chosen.insert(by(&|nth| nth != place));
-        chosen.insert(by(&|nth| nth < place));
-        chosen.insert(by(&|nth| nth >= place));
+    for position in 0..count {
+        chosen.insert(by(&|nth| nth == position));
+        chosen.insert(by(&|nth| nth != position));
+        chosen.insert(by(&|nth| nth < position));
+        chosen.insert(by(&|nth| nth >= position));
     }
     for _ in 0..SOME_SUBSETS {
         let chance = f64::from(random.random_range(1..8)) / 8.0;
@@ -106,9 +106,9 @@ fn subsets(in_doubt: &[InDoubt], random: &mut StdRng) -> BTreeSet<Vec<bool>> {
     chosen
 }
 
-/// What the runs met, to see that they tested something.
+/// Coverage counters, to check that the runs tested something.
 #[derive(Debug, Default)]
-struct Seen {
+struct Coverage {
     cases: u64,
     cuts: u64,
     exhaustive: u64,
@@ -118,15 +118,21 @@ struct Seen {
     segments: u64,
 }
 
-/// One case: the crash, then what a start finds, and whether the log goes on from there.
-fn check(cut: &Cut, kept: &[bool], what: &str, random: &mut StdRng, seen: &mut Seen) {
-    seen.cases += 1;
+/// Checks one case: crashes, recovers, and verifies that the log continues from there.
+fn check(
+    cut: &PowerFailure,
+    kept: &[bool],
+    what: &str,
+    random: &mut StdRng,
+    coverage: &mut Coverage,
+) {
+    coverage.cases += 1;
     let disk = cut.disk.duplicate();
     let mut next = kept.iter();
-    disk.crash_keeping(|_| *next.next().expect("it asks for what it listed"));
+    disk.crash_keeping(|_| *next.next().expect("one call per unsynced change"));
     if random.random_ratio(1, 2) {
-        // The power goes once more, while the log is being repaired.
-        seen.cases += 1;
+        // The power fails again during recovery.
+        coverage.cases += 1;
         disk.cut_power_after(random.random_range(0..8));
         drop(open(&disk, &log_options(2)));
         disk.crash();
@@ -138,20 +144,20 @@ fn check(cut: &Cut, kept: &[bool], what: &str, random: &mut StdRng, seen: &mut S
         "{what}: found {found:?}, allowed {:?}",
         cut.allowed
     );
-    seen.torn += u64::from(is_torn);
-    seen.unacknowledged_kept += u64::from(found != cut.allowed[0]);
-    seen.purged += u64::from(found.purged.is_some());
-    let names = holdfast_state::fs::WalFs::list(&disk).expect("the folder can be listed");
-    seen.segments = seen.segments.max(names.len() as u64);
+    coverage.torn += u64::from(is_torn);
+    coverage.unacknowledged_kept += u64::from(found != cut.allowed[0]);
+    coverage.purged += u64::from(found.purged.is_some());
+    let names = holdfast_state::fs::WalFs::list(&disk).expect("the directory can be listed");
+    coverage.segments = coverage.segments.max(names.len() as u64);
     drop((log, worker));
 
-    // What a start cut off does not come back.
+    // What recovery truncated does not reappear.
     disk.restart();
     let (log, mut worker, again, is_torn) = reopened(&disk, what);
     assert!(!is_torn && again == found, "{what}: then found {again:?}");
     let start = found.next();
     let more = entries(1000, start..start + 2, random.random_range(0..40));
-    log.append(more.clone(), must());
+    log.append(more.clone(), expect_ok());
     worker.run_once();
     drop((log, worker));
     disk.crash_keeping(|_| false);
@@ -164,9 +170,9 @@ fn check(cut: &Cut, kept: &[bool], what: &str, random: &mut StdRng, seen: &mut S
 }
 
 #[test]
-fn every_cut_of_a_recorded_run_leaves_what_was_acknowledged() {
+fn every_power_failure_of_a_recorded_run_leaves_what_was_acknowledged() {
     let seeds = seeds(from_env("RUNS").unwrap_or(RUNS));
-    let mut seen = Seen::default();
+    let mut coverage = Coverage::default();
     for seed in seeds.clone() {
         let mut random = StdRng::seed_from_u64(!seed);
         let mut before = None;
@@ -177,11 +183,11 @@ fn every_cut_of_a_recorded_run_leaves_what_was_acknowledged() {
             // An operation that leaves the same in doubt, such as a failed one, adds nothing.
             let state = (in_doubt.clone(), cut.allowed.clone());
             if before.as_ref() != Some(&state) {
-                seen.cuts += 1;
+                coverage.cuts += 1;
                 for kept in subsets(&in_doubt, &mut random) {
-                    seen.exhaustive += u64::from(is_exhaustive);
+                    coverage.exhaustive += u64::from(is_exhaustive);
                     let what = format!("SEED={seed}, before operation {operation}, kept {kept:?}");
-                    check(&cut, &kept, &what, &mut random, &mut seen);
+                    check(&cut, &kept, &what, &mut random, &mut coverage);
                 }
             }
             before = Some(state);
@@ -190,18 +196,18 @@ fn every_cut_of_a_recorded_run_leaves_what_was_acknowledged() {
             }
         }
     }
-    eprintln!("runs {seeds:?}: {seen:?}");
+    eprintln!("runs {seeds:?}: {coverage:?}");
     if seeds.end - seeds.start >= RUNS {
-        assert!(seen.cases >= 5_000, "{seen:?}");
-        // Runs that never meet these cases prove nothing.
-        for met in [
-            seen.exhaustive,
-            seen.torn,
-            seen.unacknowledged_kept,
-            seen.purged,
+        assert!(coverage.cases >= 5_000, "{coverage:?}");
+        // Runs that never reach these cases prove nothing.
+        for count in [
+            coverage.exhaustive,
+            coverage.torn,
+            coverage.unacknowledged_kept,
+            coverage.purged,
         ] {
-            assert!(met >= 100, "{seen:?}");
+            assert!(count >= 100, "{coverage:?}");
         }
-        assert!(seen.segments >= 4, "{seen:?}");
+        assert!(coverage.segments >= 4, "{coverage:?}");
     }
 }

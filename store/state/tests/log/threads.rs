@@ -1,20 +1,20 @@
-//! The log under several threads, on a real folder.
+//! The log under several threads, on a real directory.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use holdfast_state::fs::{RealFs, WalFs, observed};
-use holdfast_state::wal::{Log, LogOptions};
+use holdfast_state::wal::{Wal, WalOptions};
 
-use crate::common::{all, entries, id, must, options};
+use crate::common::{all, entries, expect_ok, id, options};
 
 #[test]
 fn closing_writes_everything_and_ends_the_worker() {
-    let folder = tempfile::tempdir().unwrap();
-    let open = || Log::open(Arc::new(RealFs::new(folder.path())), options(1 << 20)).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let open = || Wal::open(Arc::new(RealFs::new(dir.path())), options(1 << 20)).unwrap();
     let (log, worker, _) = open();
     let thread = std::thread::spawn(move || worker.run());
-    log.append(entries(1, 0..1000, 100), must());
+    log.append(entries(1, 0..1000, 100), expect_ok());
     log.save_committed(id(1, 990));
     drop(log);
     thread.join().unwrap();
@@ -29,13 +29,12 @@ fn closing_writes_everything_and_ends_the_worker() {
 
 #[test]
 fn readers_see_whole_entries_while_the_log_is_written_purged_and_rolled_over() {
-    let folder = tempfile::tempdir().unwrap();
-    let options = LogOptions {
+    let dir = tempfile::tempdir().unwrap();
+    let options = WalOptions {
         tail_bytes: 20_000,
         ..options(64 << 10)
     };
-    let (log, worker, _) =
-        Log::open(Arc::new(RealFs::new(folder.path())), options.clone()).unwrap();
+    let (log, worker, _) = Wal::open(Arc::new(RealFs::new(dir.path())), options.clone()).unwrap();
     let writer = std::thread::spawn(move || worker.run());
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -55,12 +54,12 @@ fn readers_see_whole_entries_while_the_log_is_written_purged_and_rolled_over() {
             });
         }
         for start in (0..4000).step_by(20) {
-            log.append(entries(1, start..start + 20, 200), must());
+            log.append(entries(1, start..start + 20, 200), expect_ok());
             if start % 200 == 100 {
                 log.wait_synced(start + 19).unwrap();
             }
             if start % 1000 == 500 {
-                log.purge(id(1, start - 300), must());
+                log.purge(id(1, start - 300), expect_ok());
             }
         }
         log.wait_synced(3999).unwrap();
@@ -69,21 +68,21 @@ fn readers_see_whole_entries_while_the_log_is_written_purged_and_rolled_over() {
     assert_eq!(log.range(), 3201..4000);
     log.close();
     writer.join().unwrap();
-    // Segments that the keeper had no time to remove go after the next start, here by the worker after a write.
-    let fs = Arc::new(RealFs::new(folder.path()));
-    let (log, mut worker, _) = Log::open(fs, options).unwrap();
-    log.append(entries(1, 4000..4001, 200), must());
+    // Segments that the preallocator had no time to remove are removed after a restart, here by the worker.
+    let fs = Arc::new(RealFs::new(dir.path()));
+    let (log, mut worker, _) = Wal::open(fs, options).unwrap();
+    log.append(entries(1, 4000..4001, 200), expect_ok());
     worker.run_once();
-    let segments = std::fs::read_dir(folder.path()).unwrap().count();
+    let segments = std::fs::read_dir(dir.path()).unwrap().count();
     assert!(segments < 8, "{segments} segments left");
 }
 
 #[test]
 fn an_observer_sees_the_syncs_that_writes_wait_for() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let count = Arc::new(AtomicU64::new(0));
     let counted = Arc::clone(&count);
-    let fs: Arc<dyn WalFs> = Arc::new(RealFs::new(folder.path()));
+    let fs: Arc<dyn WalFs> = Arc::new(RealFs::new(dir.path()));
     let fs = observed(
         fs,
         Arc::new(move |sync| {
@@ -91,10 +90,10 @@ fn an_observer_sees_the_syncs_that_writes_wait_for() {
             sync()
         }),
     );
-    let (log, mut worker, _) = Log::open(fs, options(4096)).unwrap();
+    let (log, mut worker, _) = Wal::open(fs, options(4096)).unwrap();
     let opened = count.load(Ordering::Relaxed);
-    log.append(entries(1, 0..2, 10), must());
-    log.append(entries(1, 2..4, 10), must());
+    log.append(entries(1, 0..2, 10), expect_ok());
+    log.append(entries(1, 2..4, 10), expect_ok());
     worker.run_once();
     assert_eq!(count.load(Ordering::Relaxed), opened + 1);
 }

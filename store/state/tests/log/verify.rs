@@ -1,39 +1,39 @@
-//! Reading closed segments again finds every flipped bit, and never blames a sound log.
+//! Scrubbing sealed segments finds every flipped bit, with no false positives.
 
 use holdfast_state::fs::{SimFs, WalFs};
-use holdfast_state::wal::{Log, LogError, LogPlace, Worker};
+use holdfast_state::wal::{Wal, WalError, WalPosition, Worker};
 
-use crate::common::{entries, must, open, options};
+use crate::common::{entries, expect_ok, open, options};
 
 const SEGMENT: u64 = 4096;
 
 /// A log of several segments.
-fn written(disk: &SimFs) -> (Log, Worker) {
+fn written(disk: &SimFs) -> (Wal, Worker) {
     let (log, mut worker, _) = open(disk, &options(SEGMENT)).expect("the log opens");
     for start in (0..60).step_by(6) {
-        log.append(entries(1, start..start + 6, 120), must());
+        log.append(entries(1, start..start + 6, 120), expect_ok());
         worker.run_once();
     }
-    worker.mark();
+    worker.write_marker();
     (log, worker)
 }
 
-/// Reads everything in pieces, and returns the number of bytes.
-fn verify(log: &Log, budget: usize) -> Result<u64, LogError> {
-    let mut place = LogPlace::default();
+/// Verifies everything in chunks and returns the number of bytes.
+fn verify(log: &Wal, budget: usize) -> Result<u64, WalError> {
+    let mut position = WalPosition::default();
     let mut bytes = 0;
     loop {
-        let verified = log.verify(place, budget)?;
+        let verified = log.verify(position, budget)?;
         bytes += verified.bytes;
         match verified.next {
-            Some(next) => place = next,
+            Some(next) => position = next,
             None => return Ok(bytes),
         }
     }
 }
 
 #[test]
-fn an_undamaged_log_is_verified_in_pieces_of_any_size() {
+fn an_intact_log_is_verified_in_chunks_of_any_size() {
     let disk = SimFs::new(1);
     let (log, mut worker) = written(&disk);
     let bytes = verify(&log, 1 << 20).unwrap();
@@ -41,14 +41,18 @@ fn an_undamaged_log_is_verified_in_pieces_of_any_size() {
     for budget in [0, 1, 37, 149, 150, 4096] {
         assert_eq!(verify(&log, budget).unwrap(), bytes, "{budget}");
     }
-    // What is purged meanwhile is left out, wherever the reader was.
-    let place = log.verify(LogPlace::default(), 200).unwrap().next.unwrap();
-    log.purge(crate::common::id(1, 40), must());
+    // Entries purged in the meantime are skipped, wherever the reader was.
+    let position = log
+        .verify(WalPosition::default(), 200)
+        .unwrap()
+        .next
+        .unwrap();
+    log.purge(crate::common::id(1, 40), expect_ok());
     worker.run_once();
-    let next = log.verify(place, 1 << 20).unwrap();
-    assert!(next.next.is_some_and(|next| next != place));
+    let next = log.verify(position, 1 << 20).unwrap();
+    assert!(next.next.is_some_and(|next| next != position));
     assert!(verify(&log, 100).unwrap() < bytes);
-    // Also after a start.
+    // The same after a restart.
     drop(log);
     worker.run_once();
     drop(worker);
@@ -70,7 +74,7 @@ fn every_flipped_bit_of_a_closed_segment_is_found_and_named() {
         for bit in [0, 7] {
             disk.flip(name, offset, bit).unwrap();
             match verify(&log, 1000) {
-                Err(LogError::Damaged {
+                Err(WalError::Corrupt {
                     file, offset: at, ..
                 }) => {
                     assert!(

@@ -1,4 +1,4 @@
-//! Alarms: what they refuse, and that they stay until they are cleared, through replay, restart and installation.
+//! Alarms: what they reject, and that they stay until they are cleared, through replay, restart and installation.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,15 +9,15 @@ use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_proto::etcd::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmResponse, AlarmType, ResponseHeader, TxnRequest,
 };
-use holdfast_state::cluster::alarms::charge;
+use holdfast_state::cluster::alarms::cost;
 use holdfast_state::engine::memory::MemoryEngine;
-use holdfast_state::{Answer, Machine, Options, Refusal};
+use holdfast_state::{CommandResponse, Options, RequestError, StateMachine};
 use holdfast_testkit::seed;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use crate::commands::{apply_one, compact, delete, entry, keys, op, put, range, read, txn};
-use crate::engines::{Bench, Memory};
+use crate::engines::{Memory, TestEngine};
 use crate::model::Model;
 
 const NOSPACE: i32 = AlarmType::Nospace as i32;
@@ -31,57 +31,83 @@ fn alarm(action: AlarmAction, member_id: u64, alarm: i32) -> Op {
     })
 }
 
-fn memory() -> Machine {
-    Machine::open(Arc::new(MemoryEngine::new()), Options::default()).unwrap()
+fn memory() -> StateMachine {
+    StateMachine::open(Arc::new(MemoryEngine::new()), Options::default()).unwrap()
 }
 
-/// The alarms that a request answers, as type and member.
-fn ask(machine: &mut Machine, action: AlarmAction, member: u64, kind: i32) -> Vec<(i32, u64)> {
-    let Ok(Answer::Alarm(answer)) = apply_one(machine, alarm(action, member, kind)) else {
-        panic!("requests about alarms are never refused");
+/// Sends an alarm request and returns the alarms in its response, as type and member.
+fn request_alarm(
+    machine: &mut StateMachine,
+    action: AlarmAction,
+    member: u64,
+    kind: i32,
+) -> Vec<(i32, u64)> {
+    let Ok(CommandResponse::Alarm(response)) = apply_one(machine, alarm(action, member, kind))
+    else {
+        panic!("alarm requests are never rejected");
     };
     let pair = |entry: AlarmMember| (entry.alarm, entry.member_id);
-    answer.alarms.into_iter().map(pair).collect()
+    response.alarms.into_iter().map(pair).collect()
 }
 
 #[test]
 fn an_alarm_request_returns_the_alarms_that_it_concerns() {
     use AlarmAction::{Activate, Deactivate, Get};
     let mut machine = memory();
-    assert_eq!(ask(&mut machine, Get, 0, 0), []);
-    assert_eq!(ask(&mut machine, Activate, 7, NOSPACE), [(NOSPACE, 7)]);
+    assert_eq!(request_alarm(&mut machine, Get, 0, 0), []);
     assert_eq!(
-        ask(&mut machine, Activate, 7, NOSPACE),
-        [(NOSPACE, 7)],
-        "one that is on is answered again"
+        request_alarm(&mut machine, Activate, 7, NOSPACE),
+        [(NOSPACE, 7)]
     );
-    assert_eq!(ask(&mut machine, Activate, 9, CORRUPT), [(CORRUPT, 9)]);
-    assert_eq!(ask(&mut machine, Activate, 8, NOSPACE), [(NOSPACE, 8)]);
-    assert_eq!(ask(&mut machine, Activate, 8, 0), [], "none is no alarm");
     assert_eq!(
-        ask(&mut machine, Get, 123, 0),
+        request_alarm(&mut machine, Activate, 7, NOSPACE),
+        [(NOSPACE, 7)],
+        "an active alarm is returned again"
+    );
+    assert_eq!(
+        request_alarm(&mut machine, Activate, 9, CORRUPT),
+        [(CORRUPT, 9)]
+    );
+    assert_eq!(
+        request_alarm(&mut machine, Activate, 8, NOSPACE),
+        [(NOSPACE, 8)]
+    );
+    assert_eq!(
+        request_alarm(&mut machine, Activate, 8, 0),
+        [],
+        "none is no alarm"
+    );
+    assert_eq!(
+        request_alarm(&mut machine, Get, 123, 0),
         [(NOSPACE, 7), (NOSPACE, 8), (CORRUPT, 9)],
         "a list is of all members"
     );
-    assert_eq!(ask(&mut machine, Get, 0, CORRUPT), [(CORRUPT, 9)]);
-    assert_eq!(ask(&mut machine, Deactivate, 7, 0), [], "none is not all");
-    assert_eq!(ask(&mut machine, Deactivate, 7, CORRUPT), []);
-    assert_eq!(ask(&mut machine, Deactivate, 7, NOSPACE), [(NOSPACE, 7)]);
-    assert_eq!(ask(&mut machine, Deactivate, 7, NOSPACE), []);
+    assert_eq!(request_alarm(&mut machine, Get, 0, CORRUPT), [(CORRUPT, 9)]);
     assert_eq!(
-        ask(&mut machine, Get, 0, 0),
+        request_alarm(&mut machine, Deactivate, 7, 0),
+        [],
+        "none is not all"
+    );
+    assert_eq!(request_alarm(&mut machine, Deactivate, 7, CORRUPT), []);
+    assert_eq!(
+        request_alarm(&mut machine, Deactivate, 7, NOSPACE),
+        [(NOSPACE, 7)]
+    );
+    assert_eq!(request_alarm(&mut machine, Deactivate, 7, NOSPACE), []);
+    assert_eq!(
+        request_alarm(&mut machine, Get, 0, 0),
         [(NOSPACE, 8), (CORRUPT, 9)],
         "others stay"
     );
 }
 
 #[test]
-fn the_space_alarm_refuses_only_writes_that_add_data() {
+fn the_space_alarm_rejects_only_writes_that_add_data() {
     let mut machine = memory();
     apply_one(&mut machine, Op::Put(put("a", "1"))).unwrap();
     apply_one(&mut machine, Op::Put(put("b", "1"))).unwrap();
-    ask(&mut machine, AlarmAction::Activate, 1, NOSPACE);
-    let no_space = Err(Refusal::NoSpace);
+    request_alarm(&mut machine, AlarmAction::Activate, 1, NOSPACE);
+    let no_space = Err(RequestError::NoSpace);
     let read_only = || Request::RequestRange(range("a", ""));
     let frees = || Request::RequestDeleteRange(delete("b", ""));
     let adds = || Request::RequestPut(put("c", "1"));
@@ -95,7 +121,7 @@ fn the_space_alarm_refuses_only_writes_that_add_data() {
         failure: vec![op(adds())],
         ..Default::default()
     });
-    for refused in [
+    for rejected in [
         Op::Put(put("a", "2")),
         Op::Put(put("", "")),
         txn(vec![frees(), adds()]),
@@ -103,9 +129,9 @@ fn the_space_alarm_refuses_only_writes_that_add_data() {
         not_taken,
     ] {
         assert_eq!(
-            apply_one(&mut machine, refused.clone()),
+            apply_one(&mut machine, rejected.clone()),
             no_space,
-            "{refused:?}"
+            "{rejected:?}"
         );
     }
     for allowed in [
@@ -119,27 +145,27 @@ fn the_space_alarm_refuses_only_writes_that_add_data() {
         );
     }
     assert_eq!(keys(&read(&machine, &range("\0", "\0")).unwrap()), [""; 0]);
-    ask(&mut machine, AlarmAction::Deactivate, 1, NOSPACE);
+    request_alarm(&mut machine, AlarmAction::Deactivate, 1, NOSPACE);
     assert!(apply_one(&mut machine, Op::Put(put("a", "3"))).is_ok());
 }
 
 #[test]
-fn the_corruption_alarm_refuses_all_writes_and_comes_before_the_space_alarm() {
+fn the_corruption_alarm_rejects_all_writes_and_comes_before_the_space_alarm() {
     let mut machine = memory();
     apply_one(&mut machine, Op::Put(put("a", "1"))).unwrap();
-    ask(&mut machine, AlarmAction::Activate, 2, CORRUPT);
-    ask(&mut machine, AlarmAction::Activate, 1, NOSPACE);
-    for refused in [
+    request_alarm(&mut machine, AlarmAction::Activate, 2, CORRUPT);
+    request_alarm(&mut machine, AlarmAction::Activate, 1, NOSPACE);
+    for rejected in [
         Op::Put(put("a", "2")),
         Op::DeleteRange(delete("a", "")),
         txn(vec![Request::RequestDeleteRange(delete("a", ""))]),
         compact(2),
     ] {
-        let answer = apply_one(&mut machine, refused.clone());
-        assert_eq!(answer, Err(Refusal::Corrupt), "{refused:?}");
+        let response = apply_one(&mut machine, rejected.clone());
+        assert_eq!(response, Err(RequestError::Corrupt), "{rejected:?}");
     }
     assert_eq!(read(&machine, &range("a", "")).unwrap().count, 1);
-    ask(&mut machine, AlarmAction::Deactivate, 2, CORRUPT);
+    request_alarm(&mut machine, AlarmAction::Deactivate, 2, CORRUPT);
     assert!(apply_one(&mut machine, Op::DeleteRange(delete("a", ""))).is_ok());
 }
 
@@ -155,9 +181,9 @@ fn an_alarm_affects_only_later_commands_of_its_entry() {
     ];
     let outcome = machine.apply(&[entry(1, ops)]).unwrap();
     let is_ok: Vec<bool> = outcome
-        .answers
+        .results
         .iter()
-        .map(|answered| answered.outcome.is_ok())
+        .map(|listed| listed.result.is_ok())
         .collect();
     assert_eq!(is_ok, [true, true, false, true, true]);
     assert_eq!(machine.reader().view().revision, 3);
@@ -166,25 +192,25 @@ fn an_alarm_affects_only_later_commands_of_its_entry() {
 #[test]
 fn an_installed_state_brings_its_alarms() {
     let source = Arc::new(MemoryEngine::new());
-    let mut other = Machine::open(source.clone(), Options::default()).unwrap();
-    ask(&mut other, AlarmAction::Activate, 3, NOSPACE);
+    let mut other = StateMachine::open(source.clone(), Options::default()).unwrap();
+    request_alarm(&mut other, AlarmAction::Activate, 3, NOSPACE);
     let mut machine = memory();
-    ask(&mut machine, AlarmAction::Activate, 1, CORRUPT);
+    request_alarm(&mut machine, AlarmAction::Activate, 1, CORRUPT);
     let reader = machine.reader();
     machine.install(&*source).unwrap();
-    assert!(reader.view().alarms.is_on_of(AlarmType::Nospace, 3));
-    assert!(!reader.view().alarms.is_on(AlarmType::Corrupt));
+    assert!(reader.view().alarms.is_active_for(AlarmType::Nospace, 3));
+    assert!(!reader.view().alarms.is_active(AlarmType::Corrupt));
     assert_eq!(
         apply_one(&mut machine, Op::Put(put("a", "1"))),
-        Err(Refusal::NoSpace)
+        Err(RequestError::NoSpace)
     );
 }
 
 #[test]
 fn a_transaction_is_charged_for_its_most_expensive_branch() {
-    assert_eq!(charge(&Op::Put(put("key", "value"))), 256 + 3 + 5);
-    assert_eq!(charge(&Op::DeleteRange(delete("a", "b"))), 0);
-    assert_eq!(charge(&compact(1)), 0);
+    assert_eq!(cost(&Op::Put(put("key", "value"))), 256 + 3 + 5);
+    assert_eq!(cost(&Op::DeleteRange(delete("a", "b"))), 0);
+    assert_eq!(cost(&compact(1)), 0);
     let put = |value| Request::RequestPut(put("k", value));
     let inner = TxnRequest {
         success: vec![op(put("1234567890"))],
@@ -200,10 +226,10 @@ fn a_transaction_is_charged_for_its_most_expensive_branch() {
         ],
         ..Default::default()
     };
-    assert_eq!(charge(&Op::Txn(outer)), 2 * (256 + 1 + 1));
+    assert_eq!(cost(&Op::Txn(outer)), 2 * (256 + 1 + 1));
 }
 
-/// The rules in the plainest way, on top of the model of what commands do.
+/// A reference model of alarms, on top of the model of other commands.
 struct Expected {
     model: Model,
     active: BTreeSet<(i32, u64)>,
@@ -228,19 +254,19 @@ impl Expected {
         }
     }
 
-    fn apply(&mut self, op: &Op) -> Result<Answer, Refusal> {
-        let is_on = |kind| self.active.iter().any(|(active, _)| *active == kind);
+    fn apply(&mut self, op: &Op) -> Result<CommandResponse, RequestError> {
+        let is_active = |kind| self.active.iter().any(|(active, _)| *active == kind);
         let Op::Alarm(request) = op else {
-            if is_on(CORRUPT) {
-                return Err(Refusal::Corrupt);
+            if is_active(CORRUPT) {
+                return Err(RequestError::Corrupt);
             }
-            if is_on(NOSPACE) && Self::adds(op) {
-                return Err(Refusal::NoSpace);
+            if is_active(NOSPACE) && Self::adds(op) {
+                return Err(RequestError::NoSpace);
             }
             return self.model.apply(op);
         };
-        let named = (request.alarm, request.member_id);
-        let answered: Vec<_> = match request.action {
+        let key = (request.alarm, request.member_id);
+        let listed: Vec<_> = match request.action {
             0 => {
                 let all = self.active.iter().copied();
                 all.filter(|(kind, _)| request.alarm == 0 || *kind == request.alarm)
@@ -248,19 +274,19 @@ impl Expected {
             }
             1 if request.alarm == 0 => Vec::new(),
             1 => {
-                self.active.insert(named);
-                vec![named]
+                self.active.insert(key);
+                vec![key]
             }
-            _ if self.active.remove(&named) => vec![named],
+            _ if self.active.remove(&key) => vec![key],
             _ => Vec::new(),
         };
         let entry = |(alarm, member_id)| AlarmMember { member_id, alarm };
-        Ok(Answer::Alarm(AlarmResponse {
+        Ok(CommandResponse::Alarm(AlarmResponse {
             header: Some(ResponseHeader {
                 revision: self.model.revision(),
                 ..Default::default()
             }),
-            alarms: answered.into_iter().map(entry).collect(),
+            alarms: listed.into_iter().map(entry).collect(),
         }))
     }
 }
@@ -306,27 +332,27 @@ fn random_op(random: &mut StdRng, revision: i64) -> Op {
     }
 }
 
-fn random_run(bench: &mut dyn Bench, seed: u64, rounds: usize) {
+fn random_run(backend: &mut dyn TestEngine, seed: u64, rounds: usize) {
     let mut random = StdRng::seed_from_u64(seed);
     let mut expected = Expected {
         model: Model::new(),
         active: BTreeSet::new(),
     };
     let mut log = Vec::new();
-    let mut machine = Machine::open(bench.engine(), Options::default()).unwrap();
+    let mut machine = StateMachine::open(backend.engine(), Options::default()).unwrap();
     for round in 0..rounds {
         let ops: Vec<Op> = (0..random.random_range(1..5))
             .map(|_| random_op(&mut random, expected.model.revision()))
             .collect();
-        let answers: Vec<_> = ops.iter().map(|op| expected.apply(op)).collect();
+        let results: Vec<_> = ops.iter().map(|op| expected.apply(op)).collect();
         log.push(entry(log.len() as u64 + 1, ops.clone()));
         let outcome = machine.apply(&log[log.len() - 1..]).unwrap();
         let got: Vec<_> = outcome
-            .answers
+            .results
             .into_iter()
-            .map(|answered| answered.outcome)
+            .map(|listed| listed.result)
             .collect();
-        assert_eq!(got, answers, "seed {seed}, round {round}: {ops:?}");
+        assert_eq!(got, results, "seed {seed}, round {round}: {ops:?}");
         let view = machine.reader().view();
         let listed: Vec<_> = view
             .alarms
@@ -346,14 +372,14 @@ fn random_run(bench: &mut dyn Bench, seed: u64, rounds: usize) {
             }
             10..13 => {
                 drop(machine);
-                bench.restart();
-                machine = Machine::open(bench.engine(), Options::default()).unwrap();
+                backend.restart();
+                machine = StateMachine::open(backend.engine(), Options::default()).unwrap();
                 machine.apply(&log).unwrap();
             }
             13..16 => {
                 drop(machine);
-                bench.crash();
-                machine = Machine::open(bench.engine(), Options::default()).unwrap();
+                backend.crash();
+                machine = StateMachine::open(backend.engine(), Options::default()).unwrap();
                 machine.apply(&log).unwrap();
             }
             _ => {}
@@ -365,13 +391,13 @@ fn random_run(bench: &mut dyn Bench, seed: u64, rounds: usize) {
 fn random_commands_with_alarms_in_memory() {
     let seed = seed();
     for run in 0..10 {
-        let mut bench = Memory(Arc::new(MemoryEngine::new()));
-        random_run(&mut bench, seed.wrapping_add(run), 200);
+        let mut backend = Memory(Arc::new(MemoryEngine::new()));
+        random_run(&mut backend, seed.wrapping_add(run), 200);
     }
 }
 
 #[test]
 fn random_commands_with_alarms_on_disk() {
-    let mut bench = crate::engines::Rocks::new();
-    random_run(&mut bench, seed(), 300);
+    let mut backend = crate::engines::Rocks::new();
+    random_run(&mut backend, seed(), 300);
 }

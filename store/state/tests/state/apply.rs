@@ -1,4 +1,4 @@
-//! Rules of applying: envelopes, faults, refusals, membership, flushes.
+//! Applying entries: envelopes, storage errors, request errors, membership and flushes.
 
 use std::sync::Arc;
 
@@ -7,19 +7,20 @@ use holdfast_proto::command::{Batch, Command, MemberChange};
 use holdfast_proto::etcd::etcdserverpb::PutRequest;
 use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_state::engine::memory::MemoryEngine;
-use holdfast_state::engine::{Batch as EngineBatch, Family, StateEngine};
-use holdfast_state::types::error::Need;
+use holdfast_state::engine::{Batch as EngineBatch, StateEngine};
+use holdfast_state::schema::Family;
+use holdfast_state::types::error::Unsupported;
 use holdfast_state::{
-    Answer, BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Machine, Membership, Options, Payload,
-    Refusal, StoreError, schema,
+    BATCH_FORMAT, CommandResponse, Entry, FEATURE_LEVEL, LogId, Membership, Options, Payload,
+    RequestError, StateMachine, StoreError, schema,
 };
 use prost::Message;
 
 use crate::commands::{apply, apply_one, compact, delete, entry, put, range, read, txn};
 
-fn machine() -> (Arc<MemoryEngine>, Machine) {
+fn machine() -> (Arc<MemoryEngine>, StateMachine) {
     let engine = Arc::new(MemoryEngine::new());
-    let machine = Machine::open(engine.clone(), Options::default()).unwrap();
+    let machine = StateMachine::open(engine.clone(), Options::default()).unwrap();
     (engine, machine)
 }
 
@@ -35,11 +36,11 @@ fn commands(index: u64, batch: &Batch) -> Entry {
 fn a_new_store_is_at_revision_1_and_the_first_write_makes_2() {
     let (_, mut machine) = machine();
     assert_eq!(machine.reader().view().revision, 1);
-    let answer = apply_one(&mut machine, Op::Put(put("a", "1"))).unwrap();
-    let Answer::Put(answer) = answer else {
-        panic!("a put is answered as one")
+    let response = apply_one(&mut machine, Op::Put(put("a", "1"))).unwrap();
+    let CommandResponse::Put(response) = response else {
+        panic!("expected a put response")
     };
-    assert_eq!(answer.header.unwrap().revision, 2);
+    assert_eq!(response.header.unwrap().revision, 2);
     assert_eq!(
         read(&machine, &range("a", "")).unwrap().records[0].create_revision(),
         2
@@ -47,7 +48,7 @@ fn a_new_store_is_at_revision_1_and_the_first_write_makes_2() {
 }
 
 #[test]
-fn an_unknown_envelope_or_command_stops_the_machine() {
+fn an_unknown_envelope_or_command_stops_the_state_machine() {
     let good = || Batch {
         format: BATCH_FORMAT,
         feature_level: FEATURE_LEVEL,
@@ -71,22 +72,25 @@ fn an_unknown_envelope_or_command_stops_the_machine() {
                 format: BATCH_FORMAT + 1,
                 ..good()
             },
-            Need::Format(BATCH_FORMAT + 1),
+            Unsupported::Format(BATCH_FORMAT + 1),
         ),
         (
             Batch {
                 feature_level: FEATURE_LEVEL + 1,
                 ..good()
             },
-            Need::FeatureLevel(FEATURE_LEVEL + 1),
+            Unsupported::FeatureLevel(FEATURE_LEVEL + 1),
         ),
-        (unknown, Need::Command(0)),
-        (unknown_change, Need::Command(0)),
+        (unknown, Unsupported::Command(0)),
+        (unknown_change, Unsupported::Command(0)),
     ];
     for (batch, expected) in cases {
         let (_, mut machine) = machine();
         match machine.apply(&[commands(1, &batch)]) {
-            Err(StoreError::UnknownCommand { index: 1, needs }) => assert_eq!(needs, expected),
+            Err(StoreError::UnknownCommand {
+                index: 1,
+                unsupported,
+            }) => assert_eq!(unsupported, expected),
             other => panic!("{other:?}"),
         }
         assert!(matches!(machine.apply(&[]), Err(StoreError::Stopped)));
@@ -94,26 +98,29 @@ fn an_unknown_envelope_or_command_stops_the_machine() {
 }
 
 #[test]
-fn an_undecodable_entry_stops_the_machine() {
+fn an_undecodable_entry_stops_the_state_machine() {
     let (_, mut machine) = machine();
     let payload = Payload::Commands(vec![0xff; 3].into());
-    let fault = machine.apply(&[Entry {
+    let result = machine.apply(&[Entry {
         id: LogId { term: 1, index: 4 },
         payload,
     }]);
     assert!(
-        matches!(fault, Err(StoreError::Undecodable { index: 4, .. })),
-        "{fault:?}"
+        matches!(result, Err(StoreError::Undecodable { index: 4, .. })),
+        "{result:?}"
     );
 }
 
 #[test]
-fn a_failed_engine_write_publishes_nothing_and_stops_the_machine() {
+fn a_failed_engine_write_publishes_nothing_and_stops_the_state_machine() {
     let (engine, mut machine) = machine();
     apply(&mut machine, vec![Op::Put(put("a", "1"))]);
     engine.fail_writes(true);
-    let fault = machine.apply(&[entry(2, vec![Op::Put(put("a", "2"))])]);
-    assert!(matches!(fault, Err(StoreError::Engine { .. })), "{fault:?}");
+    let result = machine.apply(&[entry(2, vec![Op::Put(put("a", "2"))])]);
+    assert!(
+        matches!(result, Err(StoreError::Engine { .. })),
+        "{result:?}"
+    );
     engine.fail_writes(false);
     assert_eq!(
         read(&machine, &range("a", "")).unwrap().records[0].value(),
@@ -125,12 +132,12 @@ fn a_failed_engine_write_publishes_nothing_and_stops_the_machine() {
     ));
     assert!(matches!(machine.flush(), Err(StoreError::Stopped)));
     drop(machine);
-    let machine = Machine::open(engine, Options::default()).unwrap();
+    let machine = StateMachine::open(engine, Options::default()).unwrap();
     assert_eq!(machine.applied(), Some(LogId { term: 1, index: 1 }));
 }
 
 #[test]
-fn a_refused_transaction_changes_nothing() {
+fn a_rejected_transaction_changes_nothing() {
     let (_, mut machine) = machine();
     apply(&mut machine, vec![Op::Put(put("a", "1"))]);
     let missing = PutRequest {
@@ -146,22 +153,22 @@ fn a_refused_transaction_changes_nothing() {
         ..range("a", "")
     };
     let cases = [
-        (Request::RequestPut(missing), Refusal::KeyNotFound),
-        (Request::RequestPut(leased), Refusal::LeaseNotFound(9)),
+        (Request::RequestPut(missing), RequestError::KeyNotFound),
+        (Request::RequestPut(leased), RequestError::LeaseNotFound(9)),
         (
             Request::RequestRange(future),
-            Refusal::FutureRevision {
+            RequestError::FutureRevision {
                 requested: 9,
                 current: 2,
             },
         ),
     ];
-    for (last, refusal) in cases {
+    for (last, error) in cases {
         let first = Request::RequestPut(put("a", "2"));
         let second = Request::RequestDeleteRange(delete("a", ""));
         assert_eq!(
             apply_one(&mut machine, txn(vec![first, second, last])),
-            Err(refusal)
+            Err(error)
         );
         let found = read(&machine, &range("a", "")).unwrap();
         assert_eq!(
@@ -181,7 +188,7 @@ fn a_put_without_key_and_lease_reports_the_missing_lease() {
     };
     assert_eq!(
         apply_one(&mut machine, Op::Put(request)),
-        Err(Refusal::LeaseNotFound(9))
+        Err(RequestError::LeaseNotFound(9))
     );
 }
 
@@ -219,9 +226,9 @@ fn a_delete_of_nothing_and_a_transaction_without_writes_make_no_revision() {
     for op in [Op::DeleteRange(delete("a", "z")), reads] {
         let outcome = apply(&mut machine, vec![op]);
         assert!(outcome.changes.is_empty());
-        let revision = match outcome.answers[0].outcome.clone().unwrap() {
-            Answer::DeleteRange(answer) => answer.header.unwrap().revision,
-            Answer::Txn(answer) => answer.header.unwrap().revision,
+        let revision = match outcome.results[0].result.clone().unwrap() {
+            CommandResponse::DeleteRange(response) => response.header.unwrap().revision,
+            CommandResponse::Txn(response) => response.header.unwrap().revision,
             other => panic!("{other:?}"),
         };
         assert_eq!((revision, machine.reader().view().revision), (1, 1));
@@ -229,7 +236,7 @@ fn a_delete_of_nothing_and_a_transaction_without_writes_make_no_revision() {
 }
 
 #[test]
-fn compaction_hides_older_revisions_at_once_and_moves_only_forward() {
+fn compaction_hides_older_revisions_immediately_and_moves_only_forward() {
     let (_, mut machine) = machine();
     let puts = (0..5).map(|n| Op::Put(put("a", &n.to_string()))).collect();
     apply(&mut machine, puts);
@@ -238,14 +245,14 @@ fn compaction_hides_older_revisions_at_once_and_moves_only_forward() {
         ..range("a", "")
     };
     assert!(apply_one(&mut machine, compact(4)).is_ok());
-    let compacted = |requested| Refusal::Compacted {
+    let compacted = |requested| RequestError::Compacted {
         requested,
         compacted: 4,
     };
     assert_eq!(read(&machine, &at(3)), Err(compacted(3)));
     assert_eq!(read(&machine, &at(4)).unwrap().records[0].value(), b"2");
     assert_eq!(apply_one(&mut machine, compact(4)), Err(compacted(4)));
-    let future = Refusal::FutureRevision {
+    let future = RequestError::FutureRevision {
         requested: 7,
         current: 6,
     };
@@ -268,13 +275,13 @@ fn a_transaction_reads_revisions_that_its_own_batch_made() {
         ]),
     ];
     let outcome = apply(&mut machine, ops);
-    let Ok(Answer::Txn(answer)) = outcome.answers[2].outcome.clone() else {
+    let Ok(CommandResponse::Txn(response)) = outcome.results[2].result.clone() else {
         panic!("{outcome:?}")
     };
     let Some(holdfast_proto::etcd::etcdserverpb::response_op::Response::ResponseRange(found)) =
-        answer.responses[1].response.clone()
+        response.responses[1].response.clone()
     else {
-        panic!("{answer:?}")
+        panic!("{response:?}")
     };
     assert_eq!((found.count, &*found.kvs[0].value), (1, &b"1"[..]));
     assert_eq!(found.header.unwrap().revision, 4);
@@ -299,19 +306,19 @@ fn a_crash_keeps_flushed_membership_and_position_and_undoes_the_rest() {
         }])
         .unwrap();
     assert_eq!(machine.durable().unwrap(), None);
-    let name = machine.flush().unwrap().unwrap();
-    assert_eq!((name.applied, name.membership.log_id), (id, Some(id)));
-    assert_eq!(name.membership.membership, membership);
+    let meta = machine.flush().unwrap().unwrap();
+    assert_eq!((meta.applied, meta.membership.log_id), (id, Some(id)));
+    assert_eq!(meta.membership.membership, membership);
     machine
         .apply(&[Entry {
             id: LogId { term: 2, index: 1 },
             payload: Payload::Blank,
         }])
         .unwrap();
-    assert_eq!(machine.durable().unwrap(), Some(name));
+    assert_eq!(machine.durable().unwrap(), Some(meta));
     drop(machine);
     engine.crash();
-    let machine = Machine::open(engine, Options::default()).unwrap();
+    let machine = StateMachine::open(engine, Options::default()).unwrap();
     assert_eq!(
         (machine.applied(), &machine.membership().membership),
         (Some(id), &membership)
@@ -324,7 +331,7 @@ fn values_beyond_the_budget_leave_memory_and_come_back_when_read() {
     let options = Options {
         value_budget_bytes: 80_000,
     };
-    let mut machine = Machine::open(engine, options).unwrap();
+    let mut machine = StateMachine::open(engine, options).unwrap();
     let value = "v".repeat(1000);
     for number in 0..100 {
         apply(
@@ -334,14 +341,14 @@ fn values_beyond_the_budget_leave_memory_and_come_back_when_read() {
         // The memory that the keys take is not available for values.
         assert!(machine.reader().view().cached_bytes + number * 100 <= 80_000);
     }
-    let answer = read(&machine, &range("key", "kez")).unwrap();
+    let response = read(&machine, &range("key", "kez")).unwrap();
     assert!(
-        answer
+        response
             .records
             .iter()
             .all(|record| record.value() == value.as_bytes())
     );
-    assert_eq!(answer.count, 100);
+    assert_eq!(response.count, 100);
     let cached = machine.reader().view().cached_bytes;
     assert!(cached > 10_000, "the budget is used: {cached}");
 }
@@ -351,16 +358,16 @@ fn large_values_take_only_a_quarter_of_the_budget() {
     let options = Options {
         value_budget_bytes: 4_000_000,
     };
-    let mut machine = Machine::open(Arc::new(MemoryEngine::new()), options).unwrap();
+    let mut machine = StateMachine::open(Arc::new(MemoryEngine::new()), options).unwrap();
     let value = "v".repeat(200_000);
     for number in 0..15 {
         apply(
             &mut machine,
             vec![Op::Put(put(&format!("key{number:03}"), &value))],
         );
-        let answer = read(&machine, &range("key", "kez")).unwrap();
+        let response = read(&machine, &range("key", "kez")).unwrap();
         assert!(
-            answer
+            response
                 .records
                 .iter()
                 .all(|record| record.value() == value.as_bytes())
@@ -376,7 +383,7 @@ fn a_value_read_through_an_old_view_does_not_replace_a_newer_one() {
     let options = Options {
         value_budget_bytes: 0,
     };
-    let mut machine = Machine::open(engine, options).unwrap();
+    let mut machine = StateMachine::open(engine, options).unwrap();
     let (old, new) = ("old".repeat(100), "new".repeat(100));
     apply(&mut machine, vec![Op::Put(put("a", &old))]);
     let reader = machine.reader();
@@ -392,13 +399,13 @@ fn a_value_read_through_an_old_view_does_not_replace_a_newer_one() {
 #[test]
 fn warming_loads_values_until_the_budget_is_full() {
     let engine = Arc::new(MemoryEngine::new());
-    let mut machine = Machine::open(engine.clone(), Options::default()).unwrap();
+    let mut machine = StateMachine::open(engine.clone(), Options::default()).unwrap();
     let value = "v".repeat(100);
     let puts = (0..100).map(|n| Op::Put(put(&format!("key{n:03}"), &value)));
     apply(&mut machine, puts.collect());
     let all = machine.reader().view().cached_bytes;
     drop(machine);
-    let mut machine = Machine::open(engine.clone(), Options::default()).unwrap();
+    let mut machine = StateMachine::open(engine.clone(), Options::default()).unwrap();
     assert_eq!(machine.reader().view().cached_bytes, 0);
     let loaded: Vec<_> = (0..4).map(|_| machine.warm(40).unwrap()).collect();
     assert_eq!(
@@ -409,7 +416,7 @@ fn warming_loads_values_until_the_budget_is_full() {
     let options = Options {
         value_budget_bytes: all / 2,
     };
-    let mut machine = Machine::open(engine, options).unwrap();
+    let mut machine = StateMachine::open(engine, options).unwrap();
     while machine.warm(7).unwrap() > 0 {}
     let cached = machine.reader().view().cached_bytes;
     assert!(
@@ -419,18 +426,18 @@ fn warming_loads_values_until_the_budget_is_full() {
 }
 
 #[test]
-fn a_database_of_a_newer_level_is_refused() {
+fn a_database_of_a_newer_level_is_rejected() {
     let engine = Arc::new(MemoryEngine::new());
     let mut batch = EngineBatch::default();
     batch.put(
         Family::Meta,
         |out| out.extend_from_slice(schema::META_FORMAT),
-        |out| schema::put_level(out, FEATURE_LEVEL + 1),
+        |out| schema::put_feature_level(out, FEATURE_LEVEL + 1),
     );
     engine.write(&batch).unwrap();
-    let fault = Machine::open(engine, Options::default()).map(|_| ());
-    let Err(StoreError::NewerLevel { found, known }) = fault else {
-        panic!("{fault:?}")
+    let result = StateMachine::open(engine, Options::default()).map(|_| ());
+    let Err(StoreError::NewerFeatureLevel { found, known }) = result else {
+        panic!("{result:?}")
     };
     assert_eq!((found, known), (FEATURE_LEVEL + 1, FEATURE_LEVEL));
 }
@@ -441,22 +448,22 @@ mod rocks {
     use holdfast_state::engine::rocks::{RocksEngine, RocksOptions};
 
     use super::*;
-    use crate::engines::{Bench, Rocks};
+    use crate::engines::{Rocks, TestEngine};
 
     #[test]
     fn the_error_names_a_database_in_use() {
         let rocks = Rocks::new();
-        let fault = RocksEngine::open(&rocks.database(), &RocksOptions::default()).map(|_| ());
-        let Err(StoreError::Locked { folder }) = fault else {
-            panic!("{fault:?}")
+        let result = RocksEngine::open(&rocks.database(), &RocksOptions::default()).map(|_| ());
+        let Err(StoreError::Locked { dir }) = result else {
+            panic!("{result:?}")
         };
-        assert_eq!(folder, rocks.database());
+        assert_eq!(dir, rocks.database());
     }
 
     #[test]
-    fn the_error_names_a_damaged_file() {
+    fn the_error_names_a_corrupt_file() {
         let mut rocks = Rocks::new();
-        let mut machine = Machine::open(rocks.engine(), Options::default()).unwrap();
+        let mut machine = StateMachine::open(rocks.engine(), Options::default()).unwrap();
         let value = "v".repeat(100);
         let puts = (0..1000).map(|n| Op::Put(put(&format!("key{n:03}"), &value)));
         apply(&mut machine, puts.collect());
@@ -472,21 +479,21 @@ mod rocks {
         }
         drop(machine);
         rocks.restart();
-        let fault = Machine::open(rocks.engine(), Options::default()).map(|_| ());
+        let result = StateMachine::open(rocks.engine(), Options::default()).map(|_| ());
         let Err(StoreError::Corrupt {
             file: Some(file), ..
-        }) = &fault
+        }) = &result
         else {
-            panic!("{fault:?}")
+            panic!("{result:?}")
         };
         assert!(file.ends_with(".sst"), "{file}");
     }
 
     #[test]
-    fn the_error_names_a_damaged_manifest() {
+    fn the_error_names_a_corrupt_manifest() {
         let rocks = Rocks::new();
         let database = rocks.database();
-        let mut machine = Machine::open(rocks.engine(), Options::default()).unwrap();
+        let mut machine = StateMachine::open(rocks.engine(), Options::default()).unwrap();
         apply(&mut machine, vec![Op::Put(put("a", "1"))]);
         machine.flush().unwrap();
         drop(machine);
@@ -501,12 +508,12 @@ mod rocks {
             }
             fs::write(copy.path().join(name), bytes).unwrap();
         }
-        let fault = RocksEngine::open(copy.path(), &RocksOptions::default()).map(|_| ());
+        let result = RocksEngine::open(copy.path(), &RocksOptions::default()).map(|_| ());
         let Err(StoreError::Corrupt {
             file: Some(file), ..
-        }) = &fault
+        }) = &result
         else {
-            panic!("{fault:?}")
+            panic!("{result:?}")
         };
         assert!(file.contains("MANIFEST"), "{file}");
     }
@@ -514,16 +521,16 @@ mod rocks {
     #[test]
     fn nothing_is_durable_before_a_flush_and_everything_after() {
         let rocks = Rocks::new();
-        let mut machine = Machine::open(rocks.engine(), Options::default()).unwrap();
+        let mut machine = StateMachine::open(rocks.engine(), Options::default()).unwrap();
         apply(&mut machine, vec![Op::Put(put("a", "1"))]);
         assert_eq!(machine.durable().unwrap(), None);
-        let name = machine.flush().unwrap().unwrap();
+        let meta = machine.flush().unwrap().unwrap();
         assert_eq!(
-            (name.applied, name.revision),
+            (meta.applied, meta.revision),
             (LogId { term: 1, index: 1 }, 2)
         );
         apply(&mut machine, vec![Op::Put(put("a", "2"))]);
-        assert_eq!(machine.durable().unwrap(), Some(name));
+        assert_eq!(machine.durable().unwrap(), Some(meta));
         assert!(rocks.engine().size() > 0);
     }
 }

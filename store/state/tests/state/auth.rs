@@ -1,4 +1,4 @@
-//! Users and roles: what changes them, what outlives a restart, and that each command is judged when it is applied.
+//! Users and roles: changes, persistence, and authorization of each command at apply time.
 
 use std::sync::Arc;
 
@@ -13,21 +13,22 @@ use holdfast_proto::etcd::etcdserverpb::{
     AuthUserGrantRoleRequest, AuthUserRevokeRoleRequest, CompactionRequest, LeaseGrantRequest,
     LeaseRevokeRequest, PutRequest,
 };
-use holdfast_state::auth::Denial;
 use holdfast_state::engine::memory::MemoryEngine;
-use holdfast_state::engine::{Batch as EngineBatch, Family, StateEngine as _};
+use holdfast_state::engine::{Batch as EngineBatch, StateEngine as _};
+use holdfast_state::schema::Family;
+use holdfast_state::types::auth_error::AuthError;
 use holdfast_state::types::feature_level;
 use holdfast_state::{
-    Answer, BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, LoginChange, Machine, Options, Payload,
-    Refusal, schema,
+    BATCH_FORMAT, CommandResponse, Entry, FEATURE_LEVEL, LogId, Options, Payload, RequestError,
+    StateMachine, TokenChange, schema,
 };
 use prost::Message as _;
 
 use crate::commands::{apply, apply_one, delete, put};
 
-fn machine() -> (Machine, Arc<MemoryEngine>) {
+fn machine() -> (StateMachine, Arc<MemoryEngine>) {
     let engine = Arc::new(MemoryEngine::new());
-    let machine = Machine::open(engine.clone(), Options::default()).unwrap();
+    let machine = StateMachine::open(engine.clone(), Options::default()).unwrap();
     (machine, engine)
 }
 
@@ -86,7 +87,12 @@ fn disable() -> Op {
 }
 
 /// Applies a command that a client sent, after it was checked against a revision of the auth data.
-fn send(machine: &mut Machine, user: &str, revision: u64, op: Op) -> Result<Answer, Refusal> {
+fn send(
+    machine: &mut StateMachine,
+    user: &str,
+    revision: u64,
+    op: Op,
+) -> Result<CommandResponse, RequestError> {
     let index = machine.applied().map_or(1, |applied| applied.index + 1);
     let batch = Batch {
         format: BATCH_FORMAT,
@@ -103,15 +109,15 @@ fn send(machine: &mut Machine, user: &str, revision: u64, op: Op) -> Result<Answ
         id: LogId { term: 1, index },
         payload: Payload::Commands(batch.encode_to_vec().into()),
     };
-    machine.apply(&[entry]).unwrap().answers.remove(0).outcome
+    machine.apply(&[entry]).unwrap().results.remove(0).result
 }
 
-fn revision(machine: &Machine) -> u64 {
+fn revision(machine: &StateMachine) -> u64 {
     machine.reader().view().auth.revision()
 }
 
-/// `root`; `ann` with the role `team`, which may read and write `a..c`. Rights are enforced.
-pub(crate) fn with_users() -> (Machine, Arc<MemoryEngine>) {
+/// Creates `root`, and `ann` with the role `team`, which may read and write `a..c`. Enables authentication.
+pub(crate) fn with_users() -> (StateMachine, Arc<MemoryEngine>) {
     let (mut machine, engine) = machine();
     for op in [
         add_user("root"),
@@ -150,43 +156,52 @@ fn changes_of_users_and_roles_follow_the_rules_of_etcd() {
         name: "team".to_owned(),
         perm: None,
     }));
-    // Each command with what refuses it, or with how much it raises the revision.
+    // Each command with its expected error or auth revision increment.
     let table = [
-        (enable(), Err(Denial::NoRootUser)),
+        (enable(), Err(AuthError::RootUserNotFound)),
         (disable(), Ok(0)),
-        (add_user(""), Err(Denial::NoUser)),
+        (add_user(""), Err(AuthError::UserEmpty)),
         (add_user("root"), Ok(1)),
-        (add_user("root"), Err(Denial::UserExists)),
-        (enable(), Err(Denial::RootWithoutRole)),
+        (add_user("root"), Err(AuthError::UserExists)),
+        (enable(), Err(AuthError::RootRoleNotFound)),
         (grant("root", "root"), Ok(1)),
         (grant("root", "root"), Ok(0)),
-        (grant("eve", "root"), Err(Denial::UnknownUser)),
-        (grant("root", "team"), Err(Denial::UnknownRole)),
-        (add_role(""), Err(Denial::NoRole)),
+        (grant("eve", "root"), Err(AuthError::UserNotFound)),
+        (grant("root", "team"), Err(AuthError::RoleNotFound)),
+        (add_role(""), Err(AuthError::RoleEmpty)),
         (add_role("team"), Ok(1)),
-        (add_role("team"), Err(Denial::RoleExists)),
-        (no_permission, Err(Denial::NoPermission)),
-        (permit("team", Type::Read, "", ""), Err(Denial::BadChange)),
-        (permit("team", Type::Read, "b", "a"), Err(Denial::BadChange)),
+        (add_role("team"), Err(AuthError::RoleExists)),
+        (no_permission, Err(AuthError::PermissionNotGiven)),
+        (
+            permit("team", Type::Read, "", ""),
+            Err(AuthError::InvalidAuthMgmt),
+        ),
+        (
+            permit("team", Type::Read, "b", "a"),
+            Err(AuthError::InvalidAuthMgmt),
+        ),
         (
             permit("none", Type::Read, "a", ""),
-            Err(Denial::UnknownRole),
+            Err(AuthError::RoleNotFound),
         ),
         (permit("team", Type::Read, "a", "b"), Ok(1)),
         (permit("team", Type::Read, "a", "c"), Ok(1)),
         (permit("team", Type::Write, "a", "c"), Ok(1)),
         (permit("team", Type::Read, "b", "\0"), Ok(1)),
-        (forbid("team", "a", "z"), Err(Denial::PermissionNotGranted)),
+        (
+            forbid("team", "a", "z"),
+            Err(AuthError::PermissionNotGranted),
+        ),
         (forbid("team", "a", "b"), Ok(1)),
         (add_user("ann"), Ok(1)),
-        (revoke("ann", "team"), Err(Denial::RoleNotGranted)),
+        (revoke("ann", "team"), Err(AuthError::RoleNotGranted)),
         (grant("ann", "team"), Ok(1)),
         (enable(), Ok(0)),
         (enable(), Ok(0)),
-        (delete_user("root"), Err(Denial::BadChange)),
-        (delete_role("root"), Err(Denial::BadChange)),
-        (revoke("root", "root"), Err(Denial::BadChange)),
-        (delete_user("eve"), Err(Denial::UnknownUser)),
+        (delete_user("root"), Err(AuthError::InvalidAuthMgmt)),
+        (delete_role("root"), Err(AuthError::InvalidAuthMgmt)),
+        (revoke("root", "root"), Err(AuthError::InvalidAuthMgmt)),
+        (delete_user("eve"), Err(AuthError::UserNotFound)),
         (delete_role("team"), Ok(1)),
         (disable(), Ok(1)),
         (delete_user("root"), Ok(1)),
@@ -194,12 +209,12 @@ fn changes_of_users_and_roles_follow_the_rules_of_etcd() {
     assert_eq!(revision(&machine), 1);
     for (op, expected) in table {
         let before = revision(&machine);
-        let answer = apply_one(&mut machine, op.clone());
+        let response = apply_one(&mut machine, op.clone());
         let raised = revision(&machine) - before;
         match expected {
-            Ok(expected) => assert_eq!((answer.is_ok(), raised), (true, expected), "{op:?}"),
-            Err(denial) => {
-                assert_eq!((answer, raised), (Err(denial.into()), 0), "{op:?}");
+            Ok(expected) => assert_eq!((response.is_ok(), raised), (true, expected), "{op:?}"),
+            Err(error) => {
+                assert_eq!((response, raised), (Err(error.into()), 0), "{op:?}");
             }
         }
     }
@@ -224,38 +239,38 @@ fn a_permission_for_the_same_range_replaces_the_one_before() {
     let permissions = machine.reader().view().auth.permissions("team").unwrap();
     assert_eq!(permissions.len(), 2);
     let now = revision(&machine);
-    let refused = send(&mut machine, "ann", now, Op::Put(put("a", "1")));
-    assert_eq!(refused, Err(Denial::Forbidden.into()));
+    let rejected = send(&mut machine, "ann", now, Op::Put(put("a", "1")));
+    assert_eq!(rejected, Err(AuthError::PermissionDenied.into()));
 }
 
 #[test]
-fn a_command_is_refused_if_its_user_lost_the_right_after_it_was_checked() {
+fn a_command_is_rejected_if_its_user_lost_permission_after_it_was_checked() {
     let (mut machine, _) = with_users();
     let checked = revision(&machine);
     let write = || Op::Put(put("a", "1"));
     assert!(send(&mut machine, "ann", checked, write()).is_ok());
     apply_one(&mut machine, forbid("team", "a", "c")).unwrap();
     let late = send(&mut machine, "ann", checked, write());
-    assert_eq!(late, Err(Denial::OldRevision.into()));
+    assert_eq!(late, Err(AuthError::OldRevision.into()));
     let now = revision(&machine);
-    let refused = send(&mut machine, "ann", now, write());
-    assert_eq!(refused, Err(Denial::Forbidden.into()));
-    // It was on its way when rights were not enforced yet.
-    let of_nobody = send(&mut machine, "", 1, write());
-    assert_eq!(of_nobody, Err(Denial::NoUser.into()));
+    let rejected = send(&mut machine, "ann", now, write());
+    assert_eq!(rejected, Err(AuthError::PermissionDenied.into()));
+    // The request was in flight when authentication was enabled.
+    let anonymous = send(&mut machine, "", 1, write());
+    assert_eq!(anonymous, Err(AuthError::UserEmpty.into()));
     assert!(apply_one(&mut machine, write()).is_ok(), "the node's own");
     let compact = Op::Compact(CompactionRequest {
         revision: 2,
         physical: false,
     });
-    let refused = send(&mut machine, "ann", now, compact.clone());
-    assert_eq!(refused, Err(Denial::Forbidden.into()));
+    let rejected = send(&mut machine, "ann", now, compact.clone());
+    assert_eq!(rejected, Err(AuthError::PermissionDenied.into()));
     assert!(send(&mut machine, "root", checked, compact).is_ok());
 }
 
 /// The keys of a lease change without a new revision of the auth data.
 #[test]
-fn a_lease_that_got_a_foreign_key_after_the_check_is_not_ended() {
+fn a_lease_that_got_a_foreign_key_after_the_check_is_not_revoked() {
     let (mut machine, _) = with_users();
     let now = revision(&machine);
     let lease = LeaseGrantRequest { ttl: 60, id: 7 };
@@ -266,8 +281,8 @@ fn a_lease_that_got_a_foreign_key_after_the_check_is_not_ended() {
     };
     assert!(send(&mut machine, "root", now, Op::Put(foreign)).is_ok());
     let revoke = Op::LeaseRevoke(LeaseRevokeRequest { id: 7 });
-    let refused = send(&mut machine, "ann", now, revoke);
-    assert_eq!(refused, Err(Denial::Forbidden.into()));
+    let rejected = send(&mut machine, "ann", now, revoke);
+    assert_eq!(rejected, Err(AuthError::PermissionDenied.into()));
     assert!(send(&mut machine, "ann", now, Op::DeleteRange(delete("a", "c"))).is_ok());
 }
 
@@ -282,9 +297,9 @@ fn a_login_needs_the_revision_at_which_the_password_was_checked() {
     let now = revision(&machine);
     assert!(send(&mut machine, "ann", now, login()).is_ok());
     let old = send(&mut machine, "ann", now - 1, login());
-    assert_eq!(old, Err(Denial::OldRevision.into()));
+    assert_eq!(old, Err(AuthError::OldRevision.into()));
     let unknown = send(&mut machine, "eve", now, login());
-    assert_eq!(unknown, Err(Denial::WrongPassword.into()));
+    assert_eq!(unknown, Err(AuthError::AuthFailed.into()));
     let without_password = change(Change::AddUser(User {
         name: "robot".into(),
         options: Some(UserAddOptions { no_password: true }),
@@ -296,51 +311,51 @@ fn a_login_needs_the_revision_at_which_the_password_was_checked() {
         ..User::default()
     }));
     let outcome = apply(&mut machine, vec![without_password, password]);
-    let ended = LoginChange::Ended {
+    let ended = TokenChange::Revoked {
         user: "robot".to_owned(),
     };
-    assert_eq!(outcome.logins, [ended]);
+    assert_eq!(outcome.tokens, [ended]);
     let now = revision(&machine);
     let robot = send(&mut machine, "robot", now, login());
-    assert_eq!(robot, Err(Denial::WrongPassword.into()));
+    assert_eq!(robot, Err(AuthError::AuthFailed.into()));
     let outcome = apply(&mut machine, vec![disable()]);
-    assert_eq!(outcome.logins, [LoginChange::AllEnded]);
+    assert_eq!(outcome.tokens, [TokenChange::AllRevoked]);
     let off = send(&mut machine, "ann", now + 1, login());
-    assert_eq!(off, Err(Denial::NotEnabled.into()));
+    assert_eq!(off, Err(AuthError::NotEnabled.into()));
 }
 
 #[test]
-fn users_and_roles_outlive_restarts_and_come_with_an_installed_state() {
+fn users_and_roles_survive_restarts_and_come_with_an_installed_state() {
     let (machine, engine) = with_users();
     let before = machine.reader().view().auth.clone();
     drop(machine);
-    let machine = Machine::open(engine.clone(), Options::default()).unwrap();
+    let machine = StateMachine::open(engine.clone(), Options::default()).unwrap();
     assert_eq!(machine.reader().view().auth, before);
     let (mut other, _) = self::machine();
     other.install(&*engine).unwrap();
     assert_eq!(other.reader().view().auth, before);
     let now = revision(&other);
-    let refused = send(&mut other, "ann", now, Op::Put(put("z", "1")));
-    assert_eq!(refused, Err(Denial::Forbidden.into()));
+    let rejected = send(&mut other, "ann", now, Op::Put(put("z", "1")));
+    assert_eq!(rejected, Err(AuthError::PermissionDenied.into()));
 }
 
-/// Versions from before users existed could restore a cluster of etcd with its rights, and did not enforce them.
+/// Versions without auth support could restore an etcd cluster with authentication enabled, and did not enforce it.
 #[test]
-fn rights_that_old_members_do_not_enforce_are_off_on_all_members() {
+fn permissions_that_old_members_do_not_enforce_are_off_on_all_members() {
     let (_, engine) = with_users();
     let mut batch = EngineBatch::default();
     batch.put(
         Family::Meta,
         |out| out.extend_from_slice(schema::META_FORMAT),
-        |out| schema::put_level(out, feature_level::OLDEST),
+        |out| schema::put_feature_level(out, feature_level::OLDEST),
     );
     engine.write(&batch).unwrap();
-    let open = || Machine::open(engine.clone(), Options::default()).unwrap();
+    let open = || StateMachine::open(engine.clone(), Options::default()).unwrap();
     assert!(!open().reader().view().auth.is_enabled());
     // This entry raises the level.
     apply_one(&mut open(), Op::Put(put("a", "1"))).unwrap();
     let mut machine = open();
-    assert_eq!(machine.level(), FEATURE_LEVEL);
+    assert_eq!(machine.feature_level(), FEATURE_LEVEL);
     assert!(send(&mut machine, "", 1, Op::Put(put("a", "2"))).is_ok());
     apply_one(&mut machine, enable()).unwrap();
     assert!(open().reader().view().auth.is_enabled());

@@ -1,7 +1,7 @@
-//! What a machine shows, compared with the model.
+//! Compares a state machine with the model.
 
 use holdfast_proto::etcd::etcdserverpb::RangeRequest;
-use holdfast_state::{Machine, Reader, Record, Refusal, View};
+use holdfast_state::{Reader, Record, RequestError, StateMachine, View};
 use rand::Rng;
 use rand::rngs::StdRng;
 
@@ -9,9 +9,9 @@ use crate::generate::key;
 use crate::model::{Change, Model};
 
 pub(crate) fn check_range(reader: &Reader, view: &View, model: &Model, request: &RangeRequest) {
-    let found = reader.range(view, request).unwrap().map(|answer| {
-        let kvs: Vec<_> = answer.records.iter().map(Record::to_key_value).collect();
-        (kvs, answer.count, answer.more)
+    let found = reader.range(view, request).unwrap().map(|response| {
+        let kvs: Vec<_> = response.records.iter().map(Record::to_key_value).collect();
+        (kvs, response.count, response.more)
     });
     assert_eq!(found, model.range(request), "{request:?}");
 }
@@ -56,7 +56,7 @@ fn found_revision(change: &holdfast_state::Change) -> i64 {
     change.record.fields().mod_revision
 }
 
-/// Compares the versions of a key with the model, the newest first, as far back as history goes.
+/// Compares the versions of a key with the model, the latest first, as far back as history goes.
 fn check_versions(reader: &Reader, model: &Model, key: &[u8], up_to: i64) {
     let mut found = Vec::new();
     reader
@@ -90,17 +90,17 @@ pub(crate) fn check_history(reader: &Reader, view: &View, model: &Model, random:
     check_versions(reader, model, &wanted, view.revision);
     let wants_all = random.random_bool(0.5);
     let limit = random.random_range(1..20);
-    let mut wants = |key: &[u8]| wants_all || key >= &*wanted;
+    let mut filter = |key: &[u8]| wants_all || key >= &*wanted;
     let found = reader
-        .history(view, after, view.revision, limit, &mut wants)
+        .history(view, after, view.revision, limit, &mut filter)
         .unwrap();
     let found = match found {
-        Err(refusal) => {
+        Err(error) => {
             let (requested, compacted) = (after + 1, model.compact_revision);
             assert!(requested < compacted);
             assert_eq!(
-                refusal,
-                Refusal::Compacted {
+                error,
+                RequestError::Compacted {
                     requested,
                     compacted
                 }
@@ -132,8 +132,8 @@ pub(crate) fn check_history(reader: &Reader, view: &View, model: &Model, random:
     assert!(sets.next().is_none());
 }
 
-/// Checks that the view is the model's newest state, and answers these questions as the model does.
-pub(crate) fn check_view(machine: &Machine, model: &Model, questions: &[RangeRequest]) {
+/// Checks that the view is the model's latest state and returns the same results for these queries.
+pub(crate) fn check_view(machine: &StateMachine, model: &Model, queries: &[RangeRequest]) {
     let reader = machine.reader();
     let view = reader.view();
     assert_eq!(
@@ -144,19 +144,21 @@ pub(crate) fn check_view(machine: &Machine, model: &Model, questions: &[RangeReq
     let mut leases = reader.leases().all();
     leases.sort_unstable_by_key(|(id, _)| *id);
     // The model does not know the indexes of entries.
-    leases.iter_mut().for_each(|(_, term)| term.generation = 0);
-    let expected = model.leases.iter().map(|(&id, &term)| (id, term));
+    leases
+        .iter_mut()
+        .for_each(|(_, lease_ttl)| lease_ttl.generation = 0);
+    let expected = model.leases.iter().map(|(&id, &lease_ttl)| (id, lease_ttl));
     assert_eq!(leases, expected.collect::<Vec<_>>());
     for &id in model.leases.keys() {
         assert_eq!(reader.leases().keys(id), Some(model.keys_of(id)));
     }
-    for question in questions {
-        check_range(&reader, &view, model, question);
+    for query in queries {
+        check_range(&reader, &view, model, query);
     }
 }
 
-/// Compares all keys at every revision with the model; revisions that cannot be read must be refused.
-pub(crate) fn check_all_revisions(machine: &Machine, model: &Model) {
+/// Compares all keys at every revision with the model; revisions that cannot be read must be rejected.
+pub(crate) fn check_all_revisions(machine: &StateMachine, model: &Model) {
     let reader = machine.reader();
     let view = reader.view();
     for revision in 1..=model.revision() + 1 {

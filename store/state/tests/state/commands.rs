@@ -1,13 +1,14 @@
-//! Short ways to write commands and entries down.
+//! Helpers for building commands and entries.
 
-use holdfast_proto::command::{Batch, Command, command::Op};
+use holdfast_proto::command::command::Op;
+use holdfast_proto::command::{Batch, Command};
 use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_proto::etcd::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
 use holdfast_state::{
-    Answer, BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Machine, Outcome, Payload, RangeAnswer,
-    Refusal,
+    ApplyResult, BATCH_FORMAT, CommandResponse, Entry, FEATURE_LEVEL, LogId, Payload, RangeResult,
+    RequestError, StateMachine,
 };
 use prost::Message;
 
@@ -78,25 +79,31 @@ pub(crate) fn entry(index: u64, ops: Vec<Op>) -> Entry {
 }
 
 /// Applies commands as the next entry.
-pub(crate) fn apply(machine: &mut Machine, ops: Vec<Op>) -> Outcome {
+pub(crate) fn apply(machine: &mut StateMachine, ops: Vec<Op>) -> ApplyResult {
     let index = machine.applied().map_or(1, |applied| applied.index + 1);
     machine.apply(&[entry(index, ops)]).unwrap()
 }
 
 /// Applies one command as the next entry.
-pub(crate) fn apply_one(machine: &mut Machine, op: Op) -> Result<Answer, Refusal> {
-    apply(machine, vec![op]).answers.remove(0).outcome
+pub(crate) fn apply_one(
+    machine: &mut StateMachine,
+    op: Op,
+) -> Result<CommandResponse, RequestError> {
+    apply(machine, vec![op]).results.remove(0).result
 }
 
-/// Reads the newest view.
-pub(crate) fn read(machine: &Machine, request: &RangeRequest) -> Result<RangeAnswer, Refusal> {
+/// Reads the latest view.
+pub(crate) fn read(
+    machine: &StateMachine,
+    request: &RangeRequest,
+) -> Result<RangeResult, RequestError> {
     let reader = machine.reader();
     reader.range(&reader.view(), request).unwrap()
 }
 
-/// Keys of an answer, as text.
-pub(crate) fn keys(answer: &RangeAnswer) -> Vec<&str> {
-    answer
+/// The keys of a range result, as strings.
+pub(crate) fn keys(response: &RangeResult) -> Vec<&str> {
+    response
         .records
         .iter()
         .map(|record| std::str::from_utf8(record.key()).unwrap())

@@ -1,4 +1,4 @@
-//! Compaction on disk: what engines drop, what the sweep removes, and that no read misses any of it.
+//! Compaction on disk: what engines drop, what GC removes, and that no read is affected.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,15 +8,18 @@ use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::RangeRequest;
 use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_state::engine::memory::MemoryEngine;
-use holdfast_state::engine::{Batch, Family, StateEngine, Step};
-use holdfast_state::{Entry, Machine, Options, Reader, Refusal, Sweep, schema};
+use holdfast_state::engine::{Batch, StateEngine, Step};
+use holdfast_state::schema::Family;
+use holdfast_state::{
+    Entry, GarbageCollector, Options, Reader, RequestError, StateMachine, schema,
+};
 use holdfast_testkit::seeds;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use crate::check::check_range;
 use crate::commands::{apply, compact, delete, entry, keys, put, range, txn};
-use crate::engines::{Bench, Memory};
+use crate::engines::{Memory, TestEngine};
 use crate::generate::command;
 use crate::model::Model;
 
@@ -25,12 +28,12 @@ const NOTHING_IN_MEMORY: Options = Options {
     value_budget_bytes: 0,
 };
 
-fn on_each_engine(mut check: impl FnMut(&mut dyn Bench)) {
+fn on_each_engine(mut check: impl FnMut(&mut dyn TestEngine)) {
     check(&mut Memory(Default::default()));
     check(&mut crate::engines::Rocks::new());
 }
 
-/// The stored keys of a family.
+/// The stored keys of a column family.
 fn stored(engine: &dyn StateEngine, family: Family) -> Vec<Vec<u8>> {
     let mut keys = Vec::new();
     engine
@@ -44,32 +47,32 @@ fn stored(engine: &dyn StateEngine, family: Family) -> Vec<Vec<u8>> {
 
 #[test]
 fn a_range_deletion_removes_its_range_but_no_later_writes() {
-    on_each_engine(|bench| {
+    on_each_engine(|backend| {
         let set = |batch: &mut Batch, number: u8| {
             batch.put(Family::Log, |key| key.push(number), |value| value.push(1));
         };
         let mut batch = Batch::default();
         (0..10).for_each(|number| set(&mut batch, number));
-        bench.engine().write(&batch).unwrap();
-        bench.engine().flush().unwrap();
+        backend.engine().write(&batch).unwrap();
+        backend.engine().flush().unwrap();
         batch.clear();
         batch.delete_range(Family::Log, |from| from.push(2), |to| to.push(7));
         set(&mut batch, 4);
         batch.delete_range(Family::Log, |from| from.push(9), |to| to.push(8));
-        bench.engine().write(&batch).unwrap();
+        backend.engine().write(&batch).unwrap();
         let expected = [0, 1, 4, 7, 8, 9].map(|number| vec![number]);
-        assert_eq!(stored(&*bench.engine(), Family::Log), expected);
-        bench.engine().flush().unwrap();
-        bench.crash();
-        assert_eq!(stored(&*bench.engine(), Family::Log), expected);
-        bench.engine().compact_all().unwrap();
-        assert_eq!(stored(&*bench.engine(), Family::Log), expected);
+        assert_eq!(stored(&*backend.engine(), Family::Log), expected);
+        backend.engine().flush().unwrap();
+        backend.crash();
+        assert_eq!(stored(&*backend.engine(), Family::Log), expected);
+        backend.engine().compact_all().unwrap();
+        assert_eq!(stored(&*backend.engine(), Family::Log), expected);
     });
 }
 
 #[test]
 fn a_full_compaction_drops_versions_below_the_horizon_which_never_falls() {
-    on_each_engine(|bench| {
+    on_each_engine(|backend| {
         let mut batch = Batch::default();
         let version = |revision| {
             let mut key = Vec::new();
@@ -80,19 +83,19 @@ fn a_full_compaction_drops_versions_below_the_horizon_which_never_falls() {
             let key = version(revision);
             batch.put(Family::Kv, |out| out.extend(key), |value| value.push(0));
         }
-        bench.engine().write(&batch).unwrap();
+        backend.engine().write(&batch).unwrap();
         let all: Vec<_> = (1..=9).rev().map(version).collect();
-        bench.engine().compact_all().unwrap();
-        assert_eq!(stored(&*bench.engine(), Family::Kv), all);
-        bench.engine().set_horizon(4);
-        bench.engine().set_horizon(3);
-        bench.engine().compact_all().unwrap();
-        assert_eq!(stored(&*bench.engine(), Family::Kv), all[..6]);
+        backend.engine().compact_all().unwrap();
+        assert_eq!(stored(&*backend.engine(), Family::Kv), all);
+        backend.engine().set_horizon(4);
+        backend.engine().set_horizon(3);
+        backend.engine().compact_all().unwrap();
+        assert_eq!(stored(&*backend.engine(), Family::Kv), all[..6]);
         // A crash does not bring them back.
-        bench.crash();
-        assert_eq!(stored(&*bench.engine(), Family::Kv), all[..6]);
-        bench.engine().compact_all().unwrap();
-        assert_eq!(stored(&*bench.engine(), Family::Kv), all[..6]);
+        backend.crash();
+        assert_eq!(stored(&*backend.engine(), Family::Kv), all[..6]);
+        backend.engine().compact_all().unwrap();
+        assert_eq!(stored(&*backend.engine(), Family::Kv), all[..6]);
     });
 }
 
@@ -101,7 +104,7 @@ fn everything() -> RangeRequest {
 }
 
 /// The value of a key at a revision, from an ordinary read.
-fn value_at(reader: &Reader, key: &str, revision: i64) -> Result<Option<String>, Refusal> {
+fn value_at(reader: &Reader, key: &str, revision: i64) -> Result<Option<String>, RequestError> {
     let request = RangeRequest {
         revision,
         ..range(key, "")
@@ -112,12 +115,12 @@ fn value_at(reader: &Reader, key: &str, revision: i64) -> Result<Option<String>,
     Ok(found.records.first().map(value))
 }
 
-/// Makes the state durable and sweeps it to its end; returns the horizon.
-fn sweep_all(engine: &dyn StateEngine, sweep: &mut Sweep) -> i64 {
+/// Flushes the state, runs GC to completion and returns the horizon.
+fn gc_all(engine: &dyn StateEngine, gc: &mut GarbageCollector) -> i64 {
     engine.flush().unwrap();
-    let horizon = sweep.raise_horizon().unwrap();
-    while !sweep.step(7).unwrap().is_done {}
-    assert_eq!(sweep.cleared().unwrap(), horizon.max(0));
+    let horizon = gc.raise_horizon().unwrap();
+    while !gc.step(7).unwrap().is_done {}
+    assert_eq!(gc.cleared().unwrap(), horizon.max(0));
     horizon
 }
 
@@ -142,7 +145,7 @@ fn log_revisions(engine: &dyn StateEngine) -> BTreeSet<i64> {
 /// What a compaction to `horizon` leaves of the model's history.
 fn expected_versions(model: &Model, horizon: i64) -> BTreeSet<Version> {
     let mut kept = BTreeSet::new();
-    let mut in_force = BTreeMap::new();
+    let mut latest = BTreeMap::new();
     for (revision, changes) in (1..).zip(&model.changes) {
         for (sub, (key, new, _)) in (0..).zip(changes) {
             let is_last = changes[sub as usize + 1..]
@@ -153,16 +156,16 @@ fn expected_versions(model: &Model, horizon: i64) -> BTreeSet<Version> {
                 kept.insert(version.clone());
             }
             if revision <= horizon && is_last {
-                in_force.insert(key.clone(), new.as_ref().map(|_| version));
+                latest.insert(key.clone(), new.as_ref().map(|_| version));
             }
         }
     }
-    kept.extend(in_force.into_values().flatten());
+    kept.extend(latest.into_values().flatten());
     kept
 }
 
 /// Compares all readable revisions, and all changes from the compacted revision on.
-fn check_all(machine: &Machine, model: &Model) {
+fn check_all(machine: &StateMachine, model: &Model) {
     let reader = machine.reader();
     let view = reader.view();
     for revision in 0..=view.revision {
@@ -174,7 +177,7 @@ fn check_all(machine: &Machine, model: &Model) {
     }
     let after = (model.compact_revision - 1).max(0);
     let history = reader.history(&view, after, view.revision, usize::MAX, &mut |_| true);
-    let told: Vec<_> = history
+    let reported: Vec<_> = history
         .unwrap()
         .unwrap()
         .sets
@@ -191,14 +194,14 @@ fn check_all(machine: &Machine, model: &Model) {
         .flat_map(|(revision, changes)| changes.iter().map(move |change| (revision, change)))
         .map(|(revision, (key, new, _))| (key.to_vec(), revision, new.is_none()))
         .collect();
-    assert_eq!(told, expected);
+    assert_eq!(reported, expected);
 }
 
 #[test]
 fn a_watch_from_the_compacted_revision_sees_a_deletion_at_that_revision() {
-    on_each_engine(|bench| {
-        let mut machine = Machine::open(bench.engine(), NOTHING_IN_MEMORY).unwrap();
-        let mut sweep = Sweep::new(machine.reader());
+    on_each_engine(|backend| {
+        let mut machine = StateMachine::open(backend.engine(), NOTHING_IN_MEMORY).unwrap();
+        let mut gc = GarbageCollector::new(machine.reader());
         let mut model = Model::new();
         let ops = [
             Op::Put(put("a", "1")),
@@ -212,35 +215,35 @@ fn a_watch_from_the_compacted_revision_sees_a_deletion_at_that_revision() {
             model.apply(&op).unwrap();
             apply(&mut machine, vec![op]);
         }
-        assert_eq!(sweep_all(&*bench.engine(), &mut sweep), 5);
-        bench.engine().compact_all().unwrap();
+        assert_eq!(gc_all(&*backend.engine(), &mut gc), 5);
+        backend.engine().compact_all().unwrap();
         check_all(&machine, &model);
         let left = [(b"b".to_vec(), 5, None), (b"c".to_vec(), 6, None)];
-        assert_eq!(versions(&*bench.engine()), left.into());
+        assert_eq!(versions(&*backend.engine()), left.into());
         // Once the deletion is below the compacted revision, it is removed.
         model.apply(&compact(6)).unwrap();
         apply(&mut machine, vec![compact(6)]);
-        assert_eq!(sweep_all(&*bench.engine(), &mut sweep), 6);
+        assert_eq!(gc_all(&*backend.engine(), &mut gc), 6);
         check_all(&machine, &model);
         assert_eq!(
-            versions(&*bench.engine()),
+            versions(&*backend.engine()),
             [(b"c".to_vec(), 6, None)].into()
         );
-        assert_eq!(log_revisions(&*bench.engine()), [6].into());
+        assert_eq!(log_revisions(&*backend.engine()), [6].into());
     });
 }
 
 #[test]
 fn a_tombstone_hides_versions_in_files_that_are_not_rewritten() {
     let engine = Arc::new(MemoryEngine::new());
-    let mut machine = Machine::open(engine.clone(), NOTHING_IN_MEMORY).unwrap();
-    let mut sweep = Sweep::new(machine.reader());
+    let mut machine = StateMachine::open(engine.clone(), NOTHING_IN_MEMORY).unwrap();
+    let mut gc = GarbageCollector::new(machine.reader());
     apply(&mut machine, vec![Op::Put(put("a", "1"))]);
     apply(&mut machine, vec![Op::DeleteRange(delete("a", ""))]);
     apply(&mut machine, vec![Op::Put(put("b", "1"))]);
     apply(&mut machine, vec![compact(4)]);
     engine.flush().unwrap();
-    sweep.raise_horizon().unwrap();
+    gc.raise_horizon().unwrap();
     let mut put_key = Vec::new();
     schema::put_kv_key(&mut put_key, b"a", 2);
     engine.compact(&mut |key| key != put_key);
@@ -251,25 +254,25 @@ fn a_tombstone_hides_versions_in_files_that_are_not_rewritten() {
 
 #[test]
 fn a_crash_before_a_compaction_is_durable_restores_complete_revisions() {
-    on_each_engine(|bench| {
-        let mut machine = Machine::open(bench.engine(), NOTHING_IN_MEMORY).unwrap();
-        let mut sweep = Sweep::new(machine.reader());
+    on_each_engine(|backend| {
+        let mut machine = StateMachine::open(backend.engine(), NOTHING_IN_MEMORY).unwrap();
+        let mut gc = GarbageCollector::new(machine.reader());
         for value in ["1", "2", "3"] {
             apply(&mut machine, vec![Op::Put(put("a", value))]);
         }
         machine.flush().unwrap();
         apply(&mut machine, vec![compact(4)]);
-        assert_eq!(sweep.raise_horizon().unwrap(), 0);
-        sweep.step(100).unwrap();
+        assert_eq!(gc.raise_horizon().unwrap(), 0);
+        gc.step(100).unwrap();
         let mut random = StdRng::seed_from_u64(0);
-        // Not on RocksDB: there a rewrite of everything makes everything durable first.
-        let memory = bench.is_memory();
+        // Not on RocksDB, where a full compaction flushes first.
+        let memory = backend.is_memory();
         if memory {
-            (0..10).for_each(|_| bench.rewrite(&mut random));
+            (0..10).for_each(|_| backend.compact_some(&mut random));
         }
-        drop((machine, sweep));
-        bench.crash();
-        let machine = Machine::open(bench.engine(), NOTHING_IN_MEMORY).unwrap();
+        drop((machine, gc));
+        backend.crash();
+        let machine = StateMachine::open(backend.engine(), NOTHING_IN_MEMORY).unwrap();
         for (revision, value) in [(2, "1"), (3, "2"), (4, "3")] {
             let found = value_at(&machine.reader(), "a", revision);
             assert_eq!(found, Ok(Some(value.to_owned())));
@@ -279,24 +282,24 @@ fn a_crash_before_a_compaction_is_durable_restores_complete_revisions() {
 
 #[test]
 fn versions_that_a_running_read_needs_are_kept_until_it_ends() {
-    on_each_engine(|bench| {
-        let mut machine = Machine::open(bench.engine(), NOTHING_IN_MEMORY).unwrap();
-        let mut sweep = Sweep::new(machine.reader());
+    on_each_engine(|backend| {
+        let mut machine = StateMachine::open(backend.engine(), NOTHING_IN_MEMORY).unwrap();
+        let mut gc = GarbageCollector::new(machine.reader());
         let reader = machine.reader();
         apply(
             &mut machine,
             vec![Op::Put(put("a", "1")), Op::Put(put("b", "1"))],
         );
         apply(&mut machine, vec![Op::Put(put("a", "2"))]);
-        // A pin of revision 3, and a view of revision 4, which is the newest.
+        // A pin of revision 3, and a view of revision 4, which is the latest.
         let (pin, view) = (reader.pin(3).unwrap(), reader.view());
         apply(&mut machine, vec![Op::Put(put("a", "3"))]);
         apply(&mut machine, vec![Op::DeleteRange(delete("", "z"))]);
         apply(&mut machine, vec![Op::Put(put("c", "1"))]);
         apply(&mut machine, vec![compact(7)]);
-        let settle = |sweep: &mut Sweep| {
-            let horizon = sweep_all(&*bench.engine(), sweep);
-            bench.engine().compact_all().unwrap();
+        let settle = |gc: &mut GarbageCollector| {
+            let horizon = gc_all(&*backend.engine(), gc);
+            backend.engine().compact_all().unwrap();
             horizon
         };
         let values = |revision| {
@@ -307,24 +310,24 @@ fn versions_that_a_running_read_needs_are_kept_until_it_ends() {
             let found = records.iter().map(|record| record.value().to_vec());
             found.collect::<Vec<_>>()
         };
-        assert_eq!(settle(&mut sweep), 3);
+        assert_eq!(settle(&mut gc), 3);
         assert_eq!(values(0), [b"2", b"1"]);
         assert_eq!(values(3), [b"1", b"1"]);
-        let refused = Err(Refusal::Compacted {
+        let rejected = Err(RequestError::Compacted {
             requested: 3,
             compacted: 7,
         });
-        assert_eq!(value_at(&reader, "a", 3), refused);
-        assert_eq!(reader.pin(3).map(drop), refused.map(drop));
+        assert_eq!(value_at(&reader, "a", 3), rejected);
+        assert_eq!(reader.pin(3).map(drop), rejected.map(drop));
         drop(pin);
-        assert_eq!(settle(&mut sweep), 4);
+        assert_eq!(settle(&mut gc), 4);
         let request = everything();
-        let answer = reader.range(&view, &request).unwrap().unwrap();
-        assert_eq!(keys(&answer), ["a", "b"]);
+        let response = reader.range(&view, &request).unwrap().unwrap();
+        assert_eq!(keys(&response), ["a", "b"]);
         drop(view);
-        assert_eq!(settle(&mut sweep), 7);
+        assert_eq!(settle(&mut gc), 7);
         assert_eq!(
-            versions(&*bench.engine()),
+            versions(&*backend.engine()),
             [(b"c".to_vec(), 7, None)].into()
         );
     });
@@ -332,7 +335,8 @@ fn versions_that_a_running_read_needs_are_kept_until_it_ends() {
 
 #[test]
 fn a_view_held_for_the_next_page_does_not_hold_back_a_compaction() {
-    let mut machine = Machine::open(Arc::new(MemoryEngine::new()), Options::default()).unwrap();
+    let mut machine =
+        StateMachine::open(Arc::new(MemoryEngine::new()), Options::default()).unwrap();
     let reader = machine.reader();
     apply(&mut machine, vec![Op::Put(put("a", "1"))]);
     apply(&mut machine, vec![Op::Put(put("b", "1"))]);
@@ -340,7 +344,7 @@ fn a_view_held_for_the_next_page_does_not_hold_back_a_compaction() {
         limit: 2,
         ..everything()
     };
-    reader.note_page(&reader.view(), &request, true, Duration::ZERO);
+    reader.record_page(&reader.view(), &request, true, Duration::ZERO);
     apply(&mut machine, vec![Op::Put(put("a", "2")), compact(3)]);
     reader.expire_pages(Duration::ZERO);
     assert_eq!(reader.oldest_needed(), 3);
@@ -353,8 +357,8 @@ fn a_view_held_for_the_next_page_does_not_hold_back_a_compaction() {
 fn the_tombstone_of_a_key_with_very_many_versions_is_removed_last() {
     const VERSIONS: usize = 10_000;
     let engine = Arc::new(MemoryEngine::new());
-    let mut machine = Machine::open(engine.clone(), Options::default()).unwrap();
-    let mut sweep = Sweep::new(machine.reader());
+    let mut machine = StateMachine::open(engine.clone(), Options::default()).unwrap();
+    let mut gc = GarbageCollector::new(machine.reader());
     for _ in 0..VERSIONS / 100 + 1 {
         apply(&mut machine, vec![Op::Put(put("a", "1")); 100]);
     }
@@ -364,15 +368,15 @@ fn the_tombstone_of_a_key_with_very_many_versions_is_removed_last() {
         vec![Op::Put(put("b", "1")), compact(deleted + 1)],
     );
     engine.flush().unwrap();
-    sweep.raise_horizon().unwrap();
+    gc.raise_horizon().unwrap();
     let mut steps = 0;
     loop {
-        // Wherever the sweep stops, no older version becomes visible.
+        // Wherever GC stops, no older version becomes visible.
         assert_eq!(value_at(&machine.reader(), "a", deleted + 1), Ok(None));
         let tombstone = (b"a".to_vec(), deleted, None);
         let versions = versions(&*engine);
         assert_eq!(versions.len() > 1, versions.contains(&tombstone));
-        if sweep.step(1_000_000).unwrap().is_done {
+        if gc.step(1_000_000).unwrap().is_done {
             break;
         }
         steps += 1;
@@ -381,13 +385,13 @@ fn the_tombstone_of_a_key_with_very_many_versions_is_removed_last() {
     assert_eq!(versions(&*engine).len(), 1);
 }
 
-/// Random history, compacted and swept bit by bit, with crashes at any point: at the end the engine holds exactly
-/// what it must.
-fn run(bench: &mut dyn Bench, seed: u64) {
+/// Compacts and garbage-collects a random history incrementally, with crashes at any point. At the end the engine must
+/// hold exactly the expected versions.
+fn run(backend: &mut dyn TestEngine, seed: u64) {
     eprintln!("SEED={seed}");
     let mut random = StdRng::seed_from_u64(seed);
-    let mut machine = Machine::open(bench.engine(), NOTHING_IN_MEMORY).unwrap();
-    let mut sweep = Sweep::new(machine.reader());
+    let mut machine = StateMachine::open(backend.engine(), NOTHING_IN_MEMORY).unwrap();
+    let mut gc = GarbageCollector::new(machine.reader());
     let (mut model, mut log) = (Model::new(), Vec::<Entry>::new());
     let next = |model: &mut Model, log: &mut Vec<Entry>, ops: Vec<Op>| {
         ops.iter().for_each(|op| drop(model.apply(op)));
@@ -416,20 +420,20 @@ fn run(bench: &mut dyn Bench, seed: u64) {
         next(&mut model, &mut log, ops);
         machine.apply(&log).unwrap();
         match random.random_range(0..10) {
-            0 => bench.engine().flush().unwrap(),
+            0 => backend.engine().flush().unwrap(),
             1..5 => {
-                sweep.raise_horizon().unwrap();
-                sweep.step(random.random_range(1..10)).unwrap();
+                gc.raise_horizon().unwrap();
+                gc.step(random.random_range(1..10)).unwrap();
             }
-            5 => bench.rewrite(&mut random),
+            5 => backend.compact_some(&mut random),
             6 => {
-                drop((machine, sweep));
-                bench.crash();
-                machine = Machine::open(bench.engine(), NOTHING_IN_MEMORY).unwrap();
-                sweep = Sweep::new(machine.reader());
+                drop((machine, gc));
+                backend.crash();
+                machine = StateMachine::open(backend.engine(), NOTHING_IN_MEMORY).unwrap();
+                gc = GarbageCollector::new(machine.reader());
                 if random.random_bool(0.5) {
-                    sweep.raise_horizon().unwrap();
-                    sweep.step(random.random_range(1..10)).unwrap();
+                    gc.raise_horizon().unwrap();
+                    gc.step(random.random_range(1..10)).unwrap();
                 }
                 machine.apply(&log).unwrap();
             }
@@ -443,15 +447,15 @@ fn run(bench: &mut dyn Bench, seed: u64) {
         next(&mut model, &mut log, vec![last]);
         machine.apply(&log).unwrap();
     }
-    let horizon = sweep_all(&*bench.engine(), &mut sweep);
+    let horizon = gc_all(&*backend.engine(), &mut gc);
     assert_eq!(horizon, model.compact_revision);
-    bench.engine().compact_all().unwrap();
+    backend.engine().compact_all().unwrap();
     check_all(&machine, &model);
     assert_eq!(
-        versions(&*bench.engine()),
+        versions(&*backend.engine()),
         expected_versions(&model, horizon)
     );
-    let first = log_revisions(&*bench.engine()).first().copied();
+    let first = log_revisions(&*backend.engine()).first().copied();
     assert!(first.is_none_or(|first| first >= horizon));
 }
 
@@ -471,9 +475,9 @@ fn compaction_keeps_exactly_the_needed_versions_on_disk() {
 
 #[test]
 fn compaction_frees_disk_space() {
-    let mut bench = crate::engines::Rocks::new();
-    let mut machine = Machine::open(bench.engine(), NOTHING_IN_MEMORY).unwrap();
-    let mut sweep = Sweep::new(machine.reader());
+    let mut backend = crate::engines::Rocks::new();
+    let mut machine = StateMachine::open(backend.engine(), NOTHING_IN_MEMORY).unwrap();
+    let mut gc = GarbageCollector::new(machine.reader());
     let mut random = StdRng::seed_from_u64(1);
     for _ in 0..15 {
         for keys in (0..1000).collect::<Vec<_>>().chunks(100) {
@@ -488,19 +492,19 @@ fn compaction_frees_disk_space() {
             let ops = keys.iter().map(&mut put).collect();
             apply(&mut machine, ops);
         }
-        bench.engine().flush().unwrap();
+        backend.engine().flush().unwrap();
     }
-    let before = bench.engine().size();
+    let before = backend.engine().size();
     let revision = machine.reader().view().revision;
     apply(&mut machine, vec![compact(revision)]);
-    assert_eq!(sweep_all(&*bench.engine(), &mut sweep), revision);
-    bench.engine().compact_all().unwrap();
-    let after = bench.engine().size();
+    assert_eq!(gc_all(&*backend.engine(), &mut gc), revision);
+    backend.engine().compact_all().unwrap();
+    let after = backend.engine().size();
     eprintln!("{before} bytes before, {after} after");
     assert!(before > 14_000_000 && after < 1_500_000 + (1 << 20));
-    drop((machine, sweep));
-    bench.restart();
-    let machine = Machine::open(bench.engine(), NOTHING_IN_MEMORY).unwrap();
+    drop((machine, gc));
+    backend.restart();
+    let machine = StateMachine::open(backend.engine(), NOTHING_IN_MEMORY).unwrap();
     let reader = machine.reader();
     let all = reader
         .range(&reader.view(), &everything())

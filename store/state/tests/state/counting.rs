@@ -5,9 +5,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use holdfast_state::StoreError;
 use holdfast_state::engine::memory::MemoryEngine;
-use holdfast_state::engine::{Batch, Family, StateEngine, Visitor};
+use holdfast_state::engine::{Batch, StateEngine, Visitor};
+use holdfast_state::schema::Family;
 
-/// The memory engine, and how much was read from it and written at once.
+/// A memory engine that counts reads and records its largest write batch.
 #[derive(Default)]
 pub(crate) struct Counting {
     inner: MemoryEngine,
@@ -17,10 +18,10 @@ pub(crate) struct Counting {
     largest_batch: AtomicUsize,
 }
 
-/// What was read.
+/// Read counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Reads {
-    /// Items that were asked for by their keys.
+    /// Point reads.
     pub(crate) gets: usize,
     pub(crate) scans: usize,
     /// Items that scans visited.
@@ -32,7 +33,7 @@ impl Counting {
         Arc::new(Self::default())
     }
 
-    /// What was read so far.
+    /// Returns the reads so far.
     pub(crate) fn reads(&self) -> Reads {
         Reads {
             gets: self.gets.load(Ordering::Relaxed),
@@ -46,7 +47,7 @@ impl Counting {
         self.largest_batch.load(Ordering::Relaxed)
     }
 
-    /// What `read` reads.
+    /// Returns the reads that `read` performs.
     pub(crate) fn reads_of(&self, read: impl FnOnce()) -> Reads {
         let before = self.reads();
         read();

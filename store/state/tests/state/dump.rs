@@ -1,14 +1,15 @@
-//! Reading a database for people: every family, parts of it, and what is damaged.
+//! Dumping a database: every column family, filters and corrupt items.
 
 use std::sync::Arc;
 
 use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_state::backup::dump;
-use holdfast_state::backup::dump::{Item, Wanted};
+use holdfast_state::backup::dump::{Filter, Item};
 use holdfast_state::engine::memory::MemoryEngine;
-use holdfast_state::engine::{Batch, Family, StateEngine};
-use holdfast_state::{FEATURE_LEVEL, Machine, Options, schema};
+use holdfast_state::engine::{Batch, StateEngine};
+use holdfast_state::schema::Family;
+use holdfast_state::{FEATURE_LEVEL, Options, StateMachine, schema};
 
 use crate::commands::{apply_one, compact, delete, put, txn};
 
@@ -38,18 +39,18 @@ fn text(item: &Item<'_>) -> String {
             key,
         } => format!("{op:?} {revision}.{sub} {}", key.escape_ascii()),
         Item::Meta { name, .. } => format!("meta {}", name.escape_ascii()),
-        Item::Damaged { key, error, .. } => format!("damaged {}: {error}", key.escape_ascii()),
+        Item::Corrupt { key, error, .. } => format!("corrupt {}: {error}", key.escape_ascii()),
     }
 }
 
-const ALL: Wanted<'_> = Wanted {
+const ALL: Filter<'_> = Filter {
     prefix: b"",
     from_revision: 0,
 };
 
-fn lines(engine: &dyn StateEngine, family: Family, wanted: &Wanted<'_>) -> Vec<String> {
+fn lines(engine: &dyn StateEngine, family: Family, filter: &Filter<'_>) -> Vec<String> {
     let mut lines = Vec::new();
-    dump::items(engine, family, wanted, &mut |item| {
+    dump::items(engine, family, filter, &mut |item| {
         lines.push(text(&item));
         true
     })
@@ -59,7 +60,7 @@ fn lines(engine: &dyn StateEngine, family: Family, wanted: &Wanted<'_>) -> Vec<S
 
 fn filled() -> Arc<MemoryEngine> {
     let engine = Arc::new(MemoryEngine::new());
-    let mut machine = Machine::open(engine.clone(), Options::default()).unwrap();
+    let mut machine = StateMachine::open(engine.clone(), Options::default()).unwrap();
     let twice = txn(vec![
         Request::RequestDeleteRange(delete("a", "")),
         Request::RequestPut(put("a", "3")),
@@ -113,27 +114,27 @@ fn the_dump_prints_every_family_in_order() {
 #[test]
 fn the_dump_can_be_limited_by_prefix_and_revision() {
     let engine = filled();
-    let wanted = Wanted {
+    let filter = Filter {
         prefix: b"a\0",
         from_revision: 0,
     };
-    assert_eq!(lines(&*engine, Family::Kv, &wanted), ["Put 3.0 a\\x00b = "]);
+    assert_eq!(lines(&*engine, Family::Kv, &filter), ["Put 3.0 a\\x00b = "]);
     assert_eq!(
-        lines(&*engine, Family::Tip, &wanted),
+        lines(&*engine, Family::Tip, &filter),
         ["live a\\x00b at 3 (0)"]
     );
-    assert_eq!(lines(&*engine, Family::Log, &wanted), ["Put 3.0 a\\x00b"]);
-    let wanted = Wanted {
+    assert_eq!(lines(&*engine, Family::Log, &filter), ["Put 3.0 a\\x00b"]);
+    let filter = Filter {
         prefix: b"a",
         from_revision: 4,
     };
     assert_eq!(
-        lines(&*engine, Family::Kv, &wanted),
+        lines(&*engine, Family::Kv, &filter),
         ["Put 4.1 a = 3", "Delete 4.0 superseded a = "]
     );
-    assert_eq!(lines(&*engine, Family::Tip, &wanted), ["live a at 4 (1)"]);
+    assert_eq!(lines(&*engine, Family::Tip, &filter), ["live a at 4 (1)"]);
     assert_eq!(
-        lines(&*engine, Family::Log, &wanted),
+        lines(&*engine, Family::Log, &filter),
         ["Delete 4.0 a", "Put 4.1 a"]
     );
     let mut seen = 0;
@@ -149,12 +150,12 @@ fn the_dump_can_be_limited_by_prefix_and_revision() {
 fn the_summary_shows_level_and_revision() {
     let engine = filled();
     let summary = dump::summary(&*engine).unwrap();
-    assert_eq!(summary.level, Some(FEATURE_LEVEL));
+    assert_eq!(summary.feature_level, Some(FEATURE_LEVEL));
     let state = summary.state.unwrap();
     assert_eq!(state.revision, 6);
     assert_eq!(dump::live_keys(&*engine).unwrap(), 2);
     let empty = dump::summary(&MemoryEngine::new()).unwrap();
-    assert!(empty.state.is_none() && empty.level.is_none());
+    assert!(empty.state.is_none() && empty.feature_level.is_none());
 }
 
 #[test]
@@ -186,22 +187,22 @@ fn the_dump_reports_unreadable_items_and_continues() {
         |out| out.extend_from_slice(&stored),
     );
     engine.write(&batch).unwrap();
-    for (family, damaged, whole) in [(Family::Kv, 2, 6), (Family::Tip, 1, 2), (Family::Log, 1, 6)] {
+    for (family, corrupt, whole) in [(Family::Kv, 2, 6), (Family::Tip, 1, 2), (Family::Log, 1, 6)] {
         let lines = lines(&*engine, family, &ALL);
-        let is_damaged = |line: &&String| line.starts_with("damaged");
+        let is_corrupt = |line: &&String| line.starts_with("corrupt");
         assert_eq!(
-            lines.iter().filter(is_damaged).count(),
-            damaged,
+            lines.iter().filter(is_corrupt).count(),
+            corrupt,
             "{lines:?}"
         );
-        assert_eq!(lines.len(), damaged + whole, "{lines:?}");
+        assert_eq!(lines.len(), corrupt + whole, "{lines:?}");
     }
 }
 
 #[test]
 fn the_summary_shows_the_compacted_revision() {
     let engine = Arc::new(MemoryEngine::new());
-    let mut machine = Machine::open(engine.clone(), Options::default()).unwrap();
+    let mut machine = StateMachine::open(engine.clone(), Options::default()).unwrap();
     for value in ["1", "2", "3"] {
         apply_one(&mut machine, Op::Put(put("a", value))).unwrap();
     }

@@ -8,16 +8,16 @@ use rand::Rng;
 use rand::rngs::StdRng;
 
 /// An engine that can be restarted and crashed.
-pub(crate) trait Bench {
+pub(crate) trait TestEngine {
     /// The engine, until the next restart.
     fn engine(&self) -> Arc<dyn StateEngine>;
-    /// Closes and opens the engine. Nobody else may hold a handle to it.
+    /// Closes and reopens the engine. There must be no other handle to it.
     fn restart(&mut self);
     /// Falls back to what was durable.
     fn crash(&mut self);
-    /// Makes the engine rewrite some of its data, as it may do at any time.
-    fn rewrite(&self, random: &mut StdRng);
-    /// Whether a rewrite leaves unflushed data unflushed.
+    /// Makes the engine compact some of its data, as it may do at any time.
+    fn compact_some(&self, random: &mut StdRng);
+    /// Returns whether a rewrite leaves unflushed data unflushed.
     fn is_memory(&self) -> bool {
         false
     }
@@ -25,7 +25,7 @@ pub(crate) trait Bench {
 
 pub(crate) struct Memory(pub(crate) Arc<MemoryEngine>);
 
-impl Bench for Memory {
+impl TestEngine for Memory {
     fn engine(&self) -> Arc<dyn StateEngine> {
         self.0.clone()
     }
@@ -38,7 +38,7 @@ impl Bench for Memory {
         self.0.crash();
     }
 
-    fn rewrite(&self, random: &mut StdRng) {
+    fn compact_some(&self, random: &mut StdRng) {
         let share = random.random_range(0.2..1.0);
         self.0.compact(&mut |_| random.random_bool(share));
     }
@@ -52,20 +52,19 @@ pub(crate) use rocks::Rocks;
 
 mod rocks {
     use std::collections::BTreeSet;
-    use std::fs;
-    use std::io;
     use std::path::{Path, PathBuf};
     use std::sync::Arc;
+    use std::{fs, io};
 
     use holdfast_state::engine::StateEngine;
     use holdfast_state::engine::rocks::{RocksEngine, RocksOptions};
     use rand::rngs::StdRng;
     use tempfile::TempDir;
 
-    use super::Bench;
+    use super::TestEngine;
 
     pub(crate) struct Rocks {
-        folder: TempDir,
+        dir: TempDir,
         opened: u32,
         engine: Option<Arc<RocksEngine>>,
     }
@@ -73,7 +72,7 @@ mod rocks {
     impl Rocks {
         pub(crate) fn new() -> Self {
             let mut rocks = Self {
-                folder: TempDir::new().unwrap(),
+                dir: TempDir::new().unwrap(),
                 opened: 0,
                 engine: None,
             };
@@ -82,7 +81,7 @@ mod rocks {
         }
 
         pub(crate) fn database(&self) -> PathBuf {
-            self.folder.path().join(self.opened.to_string())
+            self.dir.path().join(self.opened.to_string())
         }
 
         fn open(&mut self) {
@@ -91,7 +90,7 @@ mod rocks {
         }
     }
 
-    impl Bench for Rocks {
+    impl TestEngine for Rocks {
         fn engine(&self) -> Arc<dyn StateEngine> {
             self.engine.clone().unwrap()
         }
@@ -102,11 +101,11 @@ mod rocks {
             self.open();
         }
 
-        /// The files of an open database are what a killed process leaves behind.
+        /// The files of an open database are what a killed process leaves.
         fn crash(&mut self) {
             let before = self.database();
             self.opened += 1;
-            // If files came or went during the copy, copy again: the crash is then a little later.
+            // If files were created or removed during the copy, copy again: the crash is then a little later.
             while !copy(&before, &self.database()) {
                 fs::remove_dir_all(self.database()).unwrap();
             }
@@ -115,13 +114,13 @@ mod rocks {
             self.open();
         }
 
-        fn rewrite(&self, _: &mut StdRng) {
+        fn compact_some(&self, _: &mut StdRng) {
             self.engine().compact_all().unwrap();
         }
     }
 
-    /// False if a file came or went during the copy, which then may not show a single moment. The manifest is copied
-    /// first: the files that it names are complete by then, and are all copied if no file came or went.
+    /// Returns false if a file was created or removed during the copy, which may then be inconsistent. The manifest is
+    /// copied first: the files that it lists are complete by then, and otherwise all get copied.
     fn copy(from: &Path, to: &Path) -> bool {
         fs::create_dir(to).unwrap();
         let names = names(from);
@@ -140,8 +139,8 @@ mod rocks {
         copied && names == self::names(from)
     }
 
-    fn names(folder: &Path) -> BTreeSet<String> {
-        fs::read_dir(folder)
+    fn names(dir: &Path) -> BTreeSet<String> {
+        fs::read_dir(dir)
             .unwrap()
             .map(|file| file.unwrap().file_name().into_string().unwrap())
             .collect()

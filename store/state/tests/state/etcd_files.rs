@@ -1,4 +1,4 @@
-//! To etcd's files and back: the same state, the same history from the compacted revision on, the same bytes.
+//! Round trips through etcd's snapshot format preserve the state, the uncompacted history and the bytes.
 
 use std::io::Cursor;
 use std::sync::Arc;
@@ -8,12 +8,12 @@ use holdfast_proto::etcd::etcdserverpb::RangeRequest;
 use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_state::backup::bolt::read::Database;
 use holdfast_state::backup::bolt::write::Writer;
-use holdfast_state::backup::export::{ExportError, Exported};
-use holdfast_state::backup::import::{Beginning, ImportError, Imported};
+use holdfast_state::backup::export::{ExportError, ExportStats};
+use holdfast_state::backup::import::{ImportError, ImportStats, InitialState};
 use holdfast_state::backup::{export, import, status};
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::types::feature_level;
-use holdfast_state::{LogId, Machine, Options, Reader, StateEngine, StoredMembership};
+use holdfast_state::{LogId, Options, Reader, StateEngine, StateMachine, StoredMembership};
 use holdfast_testkit::seed;
 use prost::Message as _;
 use rand::rngs::StdRng;
@@ -25,7 +25,7 @@ use crate::counting::Counting;
 use crate::generate::command;
 use crate::model::Model;
 
-const OF_ETCD: &[u8] = include_bytes!("../files/etcd-3.7.3.snapshot");
+const ETCD_SNAPSHOT: &[u8] = include_bytes!("../files/etcd-3.7.3.snapshot");
 
 fn options(sort_bytes: usize) -> export::Options {
     export::Options {
@@ -38,7 +38,7 @@ fn options(sort_bytes: usize) -> export::Options {
     }
 }
 
-fn exported(reader: &Reader, sort_bytes: usize) -> (Vec<u8>, Exported) {
+fn exported(reader: &Reader, sort_bytes: usize) -> (Vec<u8>, ExportStats) {
     let temporary = tempfile::tempfile().unwrap();
     let out = Cursor::new(Vec::new());
     let (out, exported) = export::export(
@@ -52,26 +52,29 @@ fn exported(reader: &Reader, sort_bytes: usize) -> (Vec<u8>, Exported) {
     (out.into_inner(), exported)
 }
 
-fn imported(file: &[u8], bump_revision: Option<i64>) -> Result<(Machine, Imported), ImportError> {
+fn imported(
+    file: &[u8],
+    bump_revision: Option<i64>,
+) -> Result<(StateMachine, ImportStats), ImportError> {
     let database = Database::open(&file)?;
     import::inspect(&database)?;
-    let beginning = Beginning {
+    let initial_state = InitialState {
         applied: LogId { term: 1, index: 1 },
         membership: StoredMembership::default(),
         members: Vec::new(),
         bump_revision,
     };
     let engine = Arc::new(MemoryEngine::new());
-    let imported = import::import(&database, &*engine, &beginning, &mut |_| {})?;
-    Ok((Machine::open(engine, Options::default())?, imported))
+    let imported = import::import(&database, &*engine, &initial_state, &mut |_| {})?;
+    Ok((StateMachine::open(engine, Options::default())?, imported))
 }
 
 /// The items of a bucket.
 fn items(file: &[u8], bucket: &str) -> Vec<(Vec<u8>, Vec<u8>)> {
     let database = Database::open(&file).unwrap();
     let bucket = database.bucket(bucket.as_bytes()).unwrap().unwrap();
-    let mut seen = database.seen();
-    let mut items = bucket.items(&mut seen);
+    let mut visited = database.visited();
+    let mut items = bucket.items(&mut visited);
     let mut found = Vec::new();
     while let Some(item) = items.next().unwrap() {
         found.push((item.key.to_vec(), item.value.to_vec()));
@@ -89,11 +92,12 @@ fn at(revision: i64) -> RangeRequest {
 }
 
 #[test]
-fn a_random_state_comes_back_whole_and_makes_the_same_file_again() {
+fn a_random_state_round_trips_and_exports_the_same_file_again() {
     let mut random = StdRng::seed_from_u64(seed());
     for round in 0..20 {
         let mut model = Model::new();
-        let mut machine = Machine::open(Arc::new(MemoryEngine::new()), Options::default()).unwrap();
+        let mut machine =
+            StateMachine::open(Arc::new(MemoryEngine::new()), Options::default()).unwrap();
         for _ in 0..random.random_range(1..250) {
             let op = command(&mut random, &model);
             let _ = model.apply(&op);
@@ -164,7 +168,7 @@ fn a_random_state_comes_back_whole_and_makes_the_same_file_again() {
 
 #[test]
 fn a_snapshot_of_etcd_is_imported_and_exported_again() {
-    let (machine, imported) = imported(OF_ETCD, None).unwrap();
+    let (machine, imported) = imported(ETCD_SNAPSHOT, None).unwrap();
     assert_eq!(
         (
             imported.revision,
@@ -175,7 +179,7 @@ fn a_snapshot_of_etcd_is_imported_and_exported_again() {
     );
     let reader = machine.reader();
     let view = reader.view();
-    assert_eq!(view.level, feature_level::OLDEST);
+    assert_eq!(view.feature_level, feature_level::OLDEST);
     let newest = reader.range(&view, &at(0)).unwrap().unwrap();
     let found: Vec<_> = newest
         .records
@@ -198,11 +202,14 @@ fn a_snapshot_of_etcd_is_imported_and_exported_again() {
     );
     let (file, _) = exported(&reader, 1 << 20);
     for bucket in ["key", "lease", "auth", "authUsers", "authRoles"] {
-        assert!(items(&file, bucket) == items(OF_ETCD, bucket), "{bucket}");
+        assert!(
+            items(&file, bucket) == items(ETCD_SNAPSHOT, bucket),
+            "{bucket}"
+        );
     }
     assert!(!items(&file, "lease").is_empty() && !items(&file, "authUsers").is_empty());
-    // The figures that etcdutl 3.7.3 shows for the file.
-    let status = status::status(&Database::open(&OF_ETCD).unwrap(), &mut |_| {}).unwrap();
+    // The values that etcdutl 3.7.3 reports for the file.
+    let status = status::status(&Database::open(&ETCD_SNAPSHOT).unwrap(), &mut |_| {}).unwrap();
     assert_eq!(
         (
             status.hash,
@@ -214,19 +221,19 @@ fn a_snapshot_of_etcd_is_imported_and_exported_again() {
     );
 }
 
-/// Nobody could log in before the cluster knows users.
+/// Otherwise no client could log in until the cluster's feature level had risen.
 #[test]
-fn a_state_with_rights_is_imported_at_the_level_that_logins_need() {
+fn a_state_with_permissions_is_imported_at_the_level_that_logins_need() {
     let (file, _) = exported(&with_users().0.reader(), 1 << 20);
     let (machine, _) = imported(&file, None).unwrap();
     let view = machine.reader().view();
     assert!(view.auth.is_enabled());
-    assert_eq!(view.level, feature_level::USERS);
+    assert_eq!(view.feature_level, feature_level::USERS);
 }
 
 #[test]
 fn an_import_with_a_raised_revision_keeps_only_the_newest_versions() {
-    let (machine, imported) = imported(OF_ETCD, Some(1000)).unwrap();
+    let (machine, imported) = imported(ETCD_SNAPSHOT, Some(1000)).unwrap();
     assert_eq!((imported.revision, imported.compact_revision), (1007, 1007));
     let reader = machine.reader();
     let view = reader.view();
@@ -246,8 +253,8 @@ fn an_import_with_a_raised_revision_keeps_only_the_newest_versions() {
             .is_empty()
     );
     assert!(matches!(
-        self::imported(OF_ETCD, Some(i64::MAX - 7)),
-        Err(ImportError::Foreign(_))
+        self::imported(ETCD_SNAPSHOT, Some(i64::MAX - 7)),
+        Err(ImportError::InvalidContent(_))
     ));
 }
 
@@ -267,10 +274,11 @@ fn commands() -> Vec<Op> {
     ]
 }
 
-/// The file of an etcd that stopped after a compaction was ordered and before it was done.
+/// The file of an etcd that stopped after a compaction was scheduled but before it finished.
 #[test]
 fn an_import_finishes_a_compaction_that_etcd_had_scheduled() {
-    let mut machine = Machine::open(Arc::new(MemoryEngine::new()), Options::default()).unwrap();
+    let mut machine =
+        StateMachine::open(Arc::new(MemoryEngine::new()), Options::default()).unwrap();
     apply(&mut machine, commands());
     let (whole, _) = exported(&machine.reader(), 1 << 20);
     for compacted in 2..=7 {
@@ -289,19 +297,20 @@ fn an_import_finishes_a_compaction_that_etcd_had_scheduled() {
             (7, compacted)
         );
         // The result is the same as if the compaction had been done before the file was made.
-        let (taken_over, _) = exported(&machine.reader(), 1 << 20);
-        let mut engine = Machine::open(Arc::new(MemoryEngine::new()), Options::default()).unwrap();
+        let (reexported, _) = exported(&machine.reader(), 1 << 20);
+        let mut engine =
+            StateMachine::open(Arc::new(MemoryEngine::new()), Options::default()).unwrap();
         apply(&mut engine, commands());
         apply(&mut engine, vec![compact(compacted)]);
         let (compacted_before, _) = exported(&engine.reader(), 1 << 20);
-        assert_eq!(items(&taken_over, "key"), items(&compacted_before, "key"));
+        assert_eq!(items(&reexported, "key"), items(&compacted_before, "key"));
         let (reader, view) = (machine.reader(), machine.reader().view());
         let history = reader.history(&view, compacted - 1, 7, 100, &mut |_| true);
         history.unwrap().unwrap();
         let versions = |engine: &dyn StateEngine| {
             let mut count = 0;
             let counted = engine.scan(
-                holdfast_state::engine::Family::Kv,
+                holdfast_state::schema::Family::Kv,
                 &[],
                 None,
                 &mut |_, _, _| {
@@ -312,7 +321,7 @@ fn an_import_finishes_a_compaction_that_etcd_had_scheduled() {
             counted.unwrap();
             count
         };
-        assert_eq!(versions(&*reader.engine()), items(&taken_over, "key").len());
+        assert_eq!(versions(&*reader.engine()), items(&reexported, "key").len());
     }
 }
 
@@ -337,7 +346,7 @@ fn many_leases_are_imported_and_exported_with_bounded_memory() {
     }
     let file = writer.finish().unwrap().0.into_inner();
     let engine = Counting::new();
-    let beginning = Beginning {
+    let initial_state = InitialState {
         applied: LogId { term: 1, index: 1 },
         membership: StoredMembership::default(),
         members: Vec::new(),
@@ -345,34 +354,36 @@ fn many_leases_are_imported_and_exported_with_bounded_memory() {
     };
     let bytes = &file[..];
     let database = Database::open(&bytes).unwrap();
-    import::import(&database, &*engine, &beginning, &mut |_| {}).unwrap();
+    import::import(&database, &*engine, &initial_state, &mut |_| {}).unwrap();
     let largest = engine.largest_batch();
     assert!((VALUE..8 * VALUE).contains(&largest), "{largest}");
 
-    let reader = Machine::open(engine, Options::default()).unwrap().reader();
+    let reader = StateMachine::open(engine, Options::default())
+        .unwrap()
+        .reader();
     let (copy, _) = exported(&reader, 1 << 20);
     assert!(items(&copy, "lease") == items(&file, "lease"));
-    // There are no keys, so the export must ask while it writes leases.
-    let mut asked = 0;
-    let stopped = export::export(
+    // There are no keys, so the export must check for cancellation while it writes leases.
+    let mut requests = 0;
+    let cancelled = export::export(
         &reader,
         Cursor::new(Vec::new()),
         &tempfile::tempfile().unwrap(),
         &options(1 << 20),
         &mut || {
-            asked += 1;
-            if asked < 2 {
+            requests += 1;
+            if requests < 2 {
                 Ok(())
             } else {
                 Err("no more".to_owned())
             }
         },
     );
-    assert!(matches!(stopped, Err(ExportError::Stopped(text)) if text == "no more"));
+    assert!(matches!(cancelled, Err(ExportError::Cancelled(text)) if text == "no more"));
 }
 
 #[test]
-fn an_import_refuses_invalid_files_and_an_export_can_be_stopped() {
+fn an_import_rejects_invalid_files_and_an_export_can_be_cancelled() {
     let file = |bucket: &[u8], key: &[u8], value: &[u8]| {
         let mut writer = Writer::new(Cursor::new(Vec::new()), 4096).unwrap();
         writer.begin_bucket(bucket).unwrap();
@@ -389,7 +400,7 @@ fn an_import_refuses_invalid_files_and_an_export_can_be_stopped() {
         (file(b"key", &revision, &[0xff]), "cannot be decoded"),
         (
             file(b"key", &revision, b"\x0a\x01k\x10\x03\x18\x03\x20\x01"),
-            "contradicts itself",
+            "has inconsistent fields",
         ),
     ] {
         let Err(error) = imported(&file, None) else {
@@ -397,14 +408,15 @@ fn an_import_refuses_invalid_files_and_an_export_can_be_stopped() {
         };
         assert!(error.to_string().contains(expected), "{error}");
     }
-    let mut machine = Machine::open(Arc::new(MemoryEngine::new()), Options::default()).unwrap();
+    let mut machine =
+        StateMachine::open(Arc::new(MemoryEngine::new()), Options::default()).unwrap();
     apply(&mut machine, vec![Op::Put(put("a", "1"))]);
-    let stopped = export::export(
+    let cancelled = export::export(
         &machine.reader(),
         Cursor::new(Vec::new()),
         &tempfile::tempfile().unwrap(),
         &options(1000),
         &mut || Err("no more".to_owned()),
     );
-    assert!(matches!(stopped, Err(ExportError::Stopped(text)) if text == "no more"));
+    assert!(matches!(cancelled, Err(ExportError::Cancelled(text)) if text == "no more"));
 }

@@ -1,66 +1,67 @@
-//! An engine that dies at a write: before it or after it, and for good.
+//! An engine that fails permanently, just before or after a write.
 
 use std::sync::Arc;
 
 use holdfast_state::StoreError;
-use holdfast_state::engine::{Batch, Family, StateEngine, Visitor};
+use holdfast_state::engine::{Batch, StateEngine, Visitor};
+use holdfast_state::schema::Family;
 use parking_lot::Mutex;
 
-/// Where the process dies.
+/// The point at which the process crashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Death {
+pub(crate) enum CrashPoint {
     /// The write is lost.
     BeforeWrite,
-    /// The write is made, and nobody hears of it.
+    /// The write succeeds, but is not acknowledged.
     AfterWrite,
 }
 
-/// Passes everything on until it dies.
+/// Forwards all calls until it crashes.
 pub(crate) struct Faulty {
     inner: Arc<dyn StateEngine>,
-    fate: Mutex<Fate>,
+    fault_state: Mutex<FaultState>,
 }
 
 #[derive(Clone, Copy)]
-enum Fate {
-    Lives,
-    /// After so many more writes.
-    Dies(usize, Death),
-    IsDead,
+enum FaultState {
+    Healthy,
+    /// Crashes after this many more writes.
+    CrashesAfter(usize, CrashPoint),
+    Crashed,
 }
 
 impl Faulty {
     pub(crate) fn new(inner: Arc<dyn StateEngine>) -> Arc<Self> {
-        let fate = Mutex::new(Fate::Lives);
-        Arc::new(Self { inner, fate })
+        let fault_state = Mutex::new(FaultState::Healthy);
+        Arc::new(Self { inner, fault_state })
     }
 
-    /// Dies at the write after `writes` more.
-    pub(crate) fn die_after(&self, writes: usize, death: Death) {
-        *self.fate.lock() = Fate::Dies(writes, death);
+    /// Crashes after `writes` more successful writes.
+    pub(crate) fn crash_after(&self, writes: usize, crash_point: CrashPoint) {
+        *self.fault_state.lock() = FaultState::CrashesAfter(writes, crash_point);
     }
 
-    /// Forgets about a death that did not come.
-    pub(crate) fn live_on(&self) {
-        *self.fate.lock() = Fate::Lives;
+    /// Cancels a pending crash.
+    pub(crate) fn cancel_crash(&self) {
+        *self.fault_state.lock() = FaultState::Healthy;
     }
 
-    pub(crate) fn is_dead(&self) -> bool {
-        matches!(*self.fate.lock(), Fate::IsDead)
+    pub(crate) fn has_crashed(&self) -> bool {
+        matches!(*self.fault_state.lock(), FaultState::Crashed)
     }
 
     fn check(&self) -> Result<(), StoreError> {
-        match *self.fate.lock() {
-            Fate::IsDead => Err(died()),
+        match *self.fault_state.lock() {
+            FaultState::Crashed => Err(crash_error()),
             _ => Ok(()),
         }
     }
 }
 
-fn died() -> StoreError {
+fn crash_error() -> StoreError {
     StoreError::Engine {
-        doing: "write",
-        source: "death on purpose".into(),
+        operation: "write",
+        source: "injected crash".into(),
     }
 }
 
@@ -87,21 +88,21 @@ impl StateEngine for Faulty {
     }
 
     fn write(&self, batch: &Batch) -> Result<(), StoreError> {
-        let mut fate = self.fate.lock();
-        match *fate {
-            Fate::Lives => self.inner.write(batch),
-            Fate::Dies(0, death) => {
-                *fate = Fate::IsDead;
-                if death == Death::AfterWrite {
+        let mut fault_state = self.fault_state.lock();
+        match *fault_state {
+            FaultState::Healthy => self.inner.write(batch),
+            FaultState::CrashesAfter(0, crash_point) => {
+                *fault_state = FaultState::Crashed;
+                if crash_point == CrashPoint::AfterWrite {
                     self.inner.write(batch)?;
                 }
-                Err(died())
+                Err(crash_error())
             }
-            Fate::Dies(writes, death) => {
-                *fate = Fate::Dies(writes - 1, death);
+            FaultState::CrashesAfter(writes, crash_point) => {
+                *fault_state = FaultState::CrashesAfter(writes - 1, crash_point);
                 self.inner.write(batch)
             }
-            Fate::IsDead => Err(died()),
+            FaultState::Crashed => Err(crash_error()),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Random commands and questions, with every option there is.
+//! Random commands and queries that cover every option.
 
 use bytes::Bytes;
 use holdfast_proto::command::command::Op;
@@ -31,7 +31,7 @@ pub(crate) fn key(random: &mut StdRng) -> Bytes {
 fn value(random: &mut StdRng) -> Bytes {
     match random.random_range(0..10) {
         0..2 => Bytes::new(),
-        // Few values, so that a compare meets them again.
+        // Few distinct values, so that compares match.
         2..5 => [b'a'; 3][..random.random_range(1..4)].to_vec().into(),
         _ => vec![random.random::<u8>(); random.random_range(0..300)].into(),
     }
@@ -45,13 +45,13 @@ fn range_end(random: &mut StdRng) -> Bytes {
     }
 }
 
-/// Few ids, so that most are met again.
+/// Few distinct ids, so that most are reused.
 fn lease(random: &mut StdRng) -> i64 {
     random.random_range(1..5)
 }
 
-/// A command about leases.
-fn of_leases(random: &mut StdRng) -> Op {
+/// A random lease command.
+fn lease_command(random: &mut StdRng) -> Op {
     let id = lease(random);
     // Sometimes the command is from a leader that no longer leads.
     let term = if random.random_bool(0.2) { 2 } else { 1 };
@@ -100,8 +100,8 @@ fn put(random: &mut StdRng, key: Bytes) -> PutRequest {
 }
 
 pub(crate) fn range(random: &mut StdRng, revision: i64) -> RangeRequest {
-    let mut some = |odds| {
-        if random.random_bool(odds) {
+    let mut some = |probability| {
+        if random.random_bool(probability) {
             random.random_range(-1..=revision + 1)
         } else {
             0
@@ -176,7 +176,7 @@ fn compare(random: &mut StdRng, revision: i64) -> Compare {
     }
 }
 
-/// No key is put twice, as the server demands. Some are both put and deleted, in any order, which it lets pass.
+/// No key is put twice, as the server requires. Some are both put and deleted, in any order, which it allows.
 fn txn(random: &mut StdRng, revision: i64, depth: usize, free: &mut Vec<Bytes>) -> TxnRequest {
     let mut branch = |random: &mut StdRng| {
         let mut ops = Vec::new();
@@ -225,7 +225,7 @@ fn txn(random: &mut StdRng, revision: i64, depth: usize, free: &mut Vec<Bytes>) 
 pub(crate) fn command(random: &mut StdRng, model: &Model) -> Op {
     let revision = model.revision();
     match random.random_range(0..100) {
-        0..6 => of_leases(random),
+        0..6 => lease_command(random),
         6..50 => {
             let key = key(random);
             Op::Put(put(random, key))

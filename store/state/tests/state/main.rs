@@ -1,5 +1,5 @@
 //! The state machine as a whole, on both engines.
-#![allow(clippy::unwrap_used, reason = "a test may fail where it stands")]
+#![allow(clippy::unwrap_used, reason = "a test may panic")]
 #![allow(
     clippy::cast_possible_truncation,
     reason = "the numbers of tests are small"
@@ -16,15 +16,15 @@ mod dump;
 mod engines;
 mod etcd_files;
 mod faulty;
+mod feature_level;
 mod generate;
 mod leases;
-mod level;
 mod members;
 mod model;
 mod pages;
 mod random;
 mod range;
 mod read_txn;
-mod room;
+mod repeated_writes;
+mod response_size;
 mod transfer;
-mod twice;

@@ -12,13 +12,13 @@ use holdfast_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
 use holdfast_proto::etcd::etcdserverpb::{AlarmRequest, AlarmType, Member};
 use holdfast_state::backup::dump;
 use holdfast_state::engine::memory::MemoryEngine;
-use holdfast_state::{Answer, Machine, Options, Refusal};
+use holdfast_state::{CommandResponse, Options, RequestError, StateMachine};
 use holdfast_testkit::seed;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use crate::commands::{apply, apply_one, delete, entry, put};
-use crate::engines::{Bench, Memory};
+use crate::engines::{Memory, TestEngine};
 use crate::model::Model;
 
 fn member(id: u64) -> Member {
@@ -55,8 +55,8 @@ fn remove(id: u64) -> Op {
     op(Change::Remove(Remove { id }))
 }
 
-fn memory() -> Machine {
-    Machine::open(Arc::new(MemoryEngine::new()), Options::default()).unwrap()
+fn memory() -> StateMachine {
+    StateMachine::open(Arc::new(MemoryEngine::new()), Options::default()).unwrap()
 }
 
 #[test]
@@ -64,23 +64,27 @@ fn a_member_change_returns_all_members_and_makes_no_revision() {
     let mut machine = memory();
     apply_one(&mut machine, Op::Put(put("a", "1"))).unwrap();
     let reader = machine.reader();
-    let hash = |machine: &Machine| {
+    let hash = |machine: &StateMachine| {
         let reader = machine.reader();
         reader.hash_kv(&reader.view(), 0, &|| true).unwrap()
     };
     let before = (reader.view().revision, hash(&machine));
     let outcome = apply(&mut machine, vec![bootstrap(&[2, 1]), add(member(3))]);
     assert_eq!(outcome.changes, [], "no event");
-    let answers: Vec<_> = outcome
-        .answers
+    let results: Vec<_> = outcome
+        .results
         .into_iter()
-        .map(|answered| answered.outcome)
+        .map(|command_result| command_result.result)
         .collect();
     assert_eq!(
-        answers,
+        results,
         [
-            Ok(Answer::Members(vec![member(1), member(2)])),
-            Ok(Answer::Members(vec![member(1), member(2), member(3)])),
+            Ok(CommandResponse::Members(vec![member(1), member(2)])),
+            Ok(CommandResponse::Members(vec![
+                member(1),
+                member(2),
+                member(3)
+            ])),
         ]
     );
     assert_eq!((reader.view().revision, hash(&machine)), before);
@@ -109,7 +113,7 @@ fn members_can_be_changed_despite_alarms() {
 #[test]
 fn an_installed_state_brings_its_members() {
     let source = Arc::new(MemoryEngine::new());
-    let mut other = Machine::open(source.clone(), Options::default()).unwrap();
+    let mut other = StateMachine::open(source.clone(), Options::default()).unwrap();
     apply(&mut other, vec![bootstrap(&[1, 2, 3]), remove(3)]);
     let mut machine = memory();
     apply_one(&mut machine, bootstrap(&[7])).unwrap();
@@ -120,10 +124,10 @@ fn an_installed_state_brings_its_members() {
     assert_eq!(view.members.version(), 2);
     assert_eq!(dump::summary(&*source).unwrap().members, *view.members);
     let again = apply_one(&mut machine, add(member(3)));
-    assert_eq!(again, Err(Refusal::MemberRemoved(3)));
+    assert_eq!(again, Err(RequestError::MemberRemoved(3)));
 }
 
-/// The rules in the plainest way, on top of the model of what other commands do.
+/// A reference model of membership, on top of the model of other commands.
 struct Expected {
     model: Model,
     members: Vec<Member>,
@@ -132,18 +136,18 @@ struct Expected {
 }
 
 impl Expected {
-    fn apply(&mut self, op: &Op) -> Result<Answer, Refusal> {
+    fn apply(&mut self, op: &Op) -> Result<CommandResponse, RequestError> {
         let Op::MemberChange(change) = op else {
             return self.model.apply(op);
         };
-        let former = self.members.clone();
+        let prev = self.members.clone();
         self.change(change.change.as_ref().unwrap())?;
         self.members.sort_by_key(|member| member.id);
-        self.version += u64::from(self.members != former);
-        Ok(Answer::Members(self.members.clone()))
+        self.version += u64::from(self.members != prev);
+        Ok(CommandResponse::Members(self.members.clone()))
     }
 
-    fn change(&mut self, change: &Change) -> Result<(), Refusal> {
+    fn change(&mut self, change: &Change) -> Result<(), RequestError> {
         let id = match change {
             Change::Bootstrap(first) => {
                 let votes = first.members.iter().any(|member| !member.is_learner);
@@ -159,33 +163,33 @@ impl Expected {
             Change::Publish(publish) => publish.id,
         };
         if self.removed.contains(&id) {
-            return Err(Refusal::MemberRemoved(id));
+            return Err(RequestError::MemberRemoved(id));
         }
-        let place = self.members.iter().position(|member| member.id == id);
+        let pos = self.members.iter().position(|member| member.id == id);
         if let Change::Add(add) = change {
-            return self.add(place, add);
+            return self.add(pos, add);
         }
-        let place = place.ok_or(Refusal::MemberNotFound(id))?;
+        let pos = pos.ok_or(RequestError::MemberNotFound(id))?;
         match change {
             Change::Remove(_) => {
                 let mut left = self.members.clone();
-                left.remove(place);
+                left.remove(pos);
                 if left.iter().all(|member| member.is_learner) {
-                    return Err(Refusal::NoVoter);
+                    return Err(RequestError::NoVoter);
                 }
                 self.members = left;
                 self.removed.insert(id);
             }
             Change::Update(update) => {
                 self.check_urls(id, &update.peer_urls)?;
-                self.members[place].peer_urls.clone_from(&update.peer_urls);
+                self.members[pos].peer_urls.clone_from(&update.peer_urls);
             }
-            Change::Promote(_) if !self.members[place].is_learner => {
-                return Err(Refusal::MemberNotLearner(id));
+            Change::Promote(_) if !self.members[pos].is_learner => {
+                return Err(RequestError::MemberNotLearner(id));
             }
-            Change::Promote(_) => self.members[place].is_learner = false,
+            Change::Promote(_) => self.members[pos].is_learner = false,
             Change::Publish(publish) => {
-                let member = &mut self.members[place];
+                let member = &mut self.members[pos];
                 member.name.clone_from(&publish.name);
                 member.client_urls.clone_from(&publish.client_urls);
             }
@@ -194,28 +198,28 @@ impl Expected {
         Ok(())
     }
 
-    fn add(&mut self, place: Option<usize>, add: &Add) -> Result<(), Refusal> {
+    fn add(&mut self, pos: Option<usize>, add: &Add) -> Result<(), RequestError> {
         let member = add.member.clone().unwrap();
         if self.members.is_empty() {
-            return Err(Refusal::NoVoter);
+            return Err(RequestError::NoVoter);
         }
-        if place.is_some() {
-            return Err(Refusal::MemberExists(member.id));
+        if pos.is_some() {
+            return Err(RequestError::MemberExists(member.id));
         }
         self.check_urls(member.id, &member.peer_urls)?;
         let learners = self.members.iter().filter(|member| member.is_learner);
         if member.is_learner && learners.count() as u64 + 1 > add.max_learners {
-            return Err(Refusal::TooManyLearners);
+            return Err(RequestError::TooManyLearners);
         }
         self.members.push(member);
         Ok(())
     }
 
-    fn check_urls(&self, id: u64, urls: &[String]) -> Result<(), Refusal> {
+    fn check_urls(&self, id: u64, urls: &[String]) -> Result<(), RequestError> {
         for other in self.members.iter().filter(|other| other.id != id) {
             for url in &other.peer_urls {
                 if urls.contains(url) {
-                    return Err(Refusal::PeerUrlExists(url.clone()));
+                    return Err(RequestError::PeerUrlExists(url.clone()));
                 }
             }
         }
@@ -263,7 +267,7 @@ fn random_op(random: &mut StdRng, round: usize) -> Op {
     }
 }
 
-fn random_run(bench: &mut dyn Bench, seed: u64, rounds: usize) {
+fn random_run(backend: &mut dyn TestEngine, seed: u64, rounds: usize) {
     let mut random = StdRng::seed_from_u64(seed);
     let mut expected = Expected {
         model: Model::new(),
@@ -272,34 +276,34 @@ fn random_run(bench: &mut dyn Bench, seed: u64, rounds: usize) {
         version: 0,
     };
     let mut log = Vec::new();
-    let mut machine = Machine::open(bench.engine(), Options::default()).unwrap();
+    let mut machine = StateMachine::open(backend.engine(), Options::default()).unwrap();
     for round in 0..rounds {
         let ops: Vec<Op> = (0..random.random_range(1..5))
             .map(|_| random_op(&mut random, round))
             .collect();
-        let answers: Vec<_> = ops.iter().map(|op| expected.apply(op)).collect();
+        let results: Vec<_> = ops.iter().map(|op| expected.apply(op)).collect();
         log.push(entry(log.len() as u64 + 1, ops.clone()));
         let outcome = machine.apply(&log[log.len() - 1..]).unwrap();
         let got: Vec<_> = outcome
-            .answers
+            .results
             .into_iter()
-            .map(|answered| answered.outcome)
+            .map(|command_result| command_result.result)
             .collect();
-        assert_eq!(got, answers, "seed {seed}, round {round}: {ops:?}");
+        assert_eq!(got, results, "seed {seed}, round {round}: {ops:?}");
         match random.random_range(0..100) {
             0..10 => {
                 machine.flush().unwrap();
             }
             10..14 => {
                 drop(machine);
-                bench.restart();
-                machine = Machine::open(bench.engine(), Options::default()).unwrap();
+                backend.restart();
+                machine = StateMachine::open(backend.engine(), Options::default()).unwrap();
                 machine.apply(&log).unwrap();
             }
             14..18 => {
                 drop(machine);
-                bench.crash();
-                machine = Machine::open(bench.engine(), Options::default()).unwrap();
+                backend.crash();
+                machine = StateMachine::open(backend.engine(), Options::default()).unwrap();
                 machine.apply(&log).unwrap();
             }
             _ => {}
@@ -314,8 +318,8 @@ fn random_run(bench: &mut dyn Bench, seed: u64, rounds: usize) {
         );
         assert_eq!(BTreeSet::from_iter(members.removed()), expected.removed);
         assert_eq!(members.version(), expected.version);
-        // A start would read the same members as the view shows.
-        let stored = dump::summary(&*bench.engine()).unwrap().members;
+        // A restart would load the same members as the view shows.
+        let stored = dump::summary(&*backend.engine()).unwrap().members;
         assert_eq!(stored, **members, "seed {seed}, round {round}");
     }
 }
@@ -324,13 +328,13 @@ fn random_run(bench: &mut dyn Bench, seed: u64, rounds: usize) {
 fn random_changes_of_members_in_memory() {
     let seed = seed();
     for run in 0..10 {
-        let mut bench = Memory(Arc::new(MemoryEngine::new()));
-        random_run(&mut bench, seed.wrapping_add(run), 200);
+        let mut backend = Memory(Arc::new(MemoryEngine::new()));
+        random_run(&mut backend, seed.wrapping_add(run), 200);
     }
 }
 
 #[test]
 fn random_changes_of_members_on_disk() {
-    let mut bench = crate::engines::Rocks::new();
-    random_run(&mut bench, seed(), 300);
+    let mut backend = crate::engines::Rocks::new();
+    random_run(&mut backend, seed(), 300);
 }

@@ -1,4 +1,4 @@
-//! What the state machine must do, in the plainest way: all states of all revisions as maps.
+//! A reference model of the state machine: the state of every revision as a map.
 
 use std::collections::BTreeMap;
 
@@ -14,8 +14,8 @@ use holdfast_proto::etcd::etcdserverpb::{
     ResponseOp, TxnRequest, TxnResponse,
 };
 use holdfast_proto::etcd::mvccpb::KeyValue;
-use holdfast_state::lease::Term;
-use holdfast_state::{Answer, Refusal};
+use holdfast_state::types::lease_ttl::LeaseTtl;
+use holdfast_state::{CommandResponse, RequestError};
 
 pub(crate) type State = BTreeMap<Bytes, KeyValue>;
 
@@ -30,7 +30,7 @@ pub(crate) struct Model {
     pub(crate) changes: Vec<Vec<Change>>,
     pub(crate) compact_revision: i64,
     /// The current leases. The keys of a lease are those that name it.
-    pub(crate) leases: BTreeMap<i64, Term>,
+    pub(crate) leases: BTreeMap<i64, LeaseTtl>,
 }
 
 /// A command while it is applied.
@@ -57,8 +57,10 @@ impl Model {
         of_lease.map(|kv| kv.key.clone()).collect()
     }
 
-    fn end_lease(&mut self, work: &mut Work, id: i64) -> Result<Answer, Refusal> {
-        self.leases.remove(&id).ok_or(Refusal::LeaseNotFound(id))?;
+    fn revoke_lease(&mut self, work: &mut Work, id: i64) -> Result<CommandResponse, RequestError> {
+        self.leases
+            .remove(&id)
+            .ok_or(RequestError::LeaseNotFound(id))?;
         for key in self.keys_of(id) {
             work.delete(&DeleteRangeRequest {
                 key,
@@ -66,7 +68,7 @@ impl Model {
             });
         }
         let header = work.header();
-        Ok(Answer::LeaseRevoke(LeaseRevokeResponse { header }))
+        Ok(CommandResponse::LeaseRevoke(LeaseRevokeResponse { header }))
     }
 
     pub(crate) fn revision(&self) -> i64 {
@@ -77,77 +79,80 @@ impl Model {
         &self.states[revision as usize - 1]
     }
 
-    pub(crate) fn apply(&mut self, op: &Op) -> Result<Answer, Refusal> {
+    pub(crate) fn apply(&mut self, op: &Op) -> Result<CommandResponse, RequestError> {
         let mut work = Work {
             state: self.states.last().unwrap().clone(),
             changes: Vec::new(),
             revision: self.revision(),
         };
-        let answer = match op {
+        let response = match op {
             Op::Put(request) => {
                 self.check_put(&work.state, request)?;
-                Answer::Put(work.put(request))
+                CommandResponse::Put(work.put(request))
             }
-            Op::DeleteRange(request) => Answer::DeleteRange(work.delete(request)),
+            Op::DeleteRange(request) => CommandResponse::DeleteRange(work.delete(request)),
             Op::Txn(request) => {
                 let before = work.state.clone();
                 self.check(&before, request)?;
                 let mut response = self.run(&before, &mut work, request);
                 response.header = work.header();
-                Answer::Txn(response)
+                CommandResponse::Txn(response)
             }
             Op::Compact(request) => {
                 let (requested, current) = (request.revision, self.revision());
                 if requested <= self.compact_revision {
-                    return Err(Refusal::Compacted {
+                    return Err(RequestError::Compacted {
                         requested,
                         compacted: self.compact_revision,
                     });
                 }
                 if requested > current {
-                    return Err(Refusal::FutureRevision { requested, current });
+                    return Err(RequestError::FutureRevision { requested, current });
                 }
                 self.compact_revision = requested;
-                Answer::Compact(CompactionResponse {
+                CommandResponse::Compact(CompactionResponse {
                     header: work.header(),
                 })
             }
             Op::LeaseGrant(request) => {
                 let (id, ttl) = (request.id, request.ttl);
                 if self.leases.contains_key(&id) {
-                    return Err(Refusal::LeaseExists(id));
+                    return Err(RequestError::LeaseExists(id));
                 }
                 self.leases.insert(
                     id,
-                    Term {
+                    LeaseTtl {
                         ttl,
-                        ..Term::default()
+                        ..LeaseTtl::default()
                     },
                 );
-                Answer::LeaseGrant(LeaseGrantResponse {
+                CommandResponse::LeaseGrant(LeaseGrantResponse {
                     header: work.header(),
                     id,
                     ttl,
                     error: String::new(),
                 })
             }
-            Op::LeaseRevoke(request) => self.end_lease(&mut work, request.id)?,
-            // All entries are of this term. Generated expiries are of a generation that no lease has; `leases.rs` has the others.
+            Op::LeaseRevoke(request) => self.revoke_lease(&mut work, request.id)?,
+            // All entries are of this term. Generated expiries are of a generation that no lease has; `leases.rs` has
+            // the others.
             Op::LeaseExpiry(expiry) if expiry.term == 1 => {
-                return Err(Refusal::LeaseNotFound(expiry.id));
+                return Err(RequestError::LeaseNotFound(expiry.id));
             }
-            Op::LeaseCheckpoints(noted) if noted.term == 1 => {
-                for one in &noted.checkpoints {
-                    if let Some(term) = self.leases.get_mut(&one.id) {
-                        term.remaining = one.remaining_ttl.min(term.ttl);
+            Op::LeaseCheckpoints(checkpoints) if checkpoints.term == 1 => {
+                for one in &checkpoints.checkpoints {
+                    if let Some(lease_ttl) = self.leases.get_mut(&one.id) {
+                        lease_ttl.remaining = one.remaining_ttl.min(lease_ttl.ttl);
                     }
                 }
-                Answer::LeaseCheckpoints
+                CommandResponse::LeaseCheckpoints
             }
-            Op::LeaseExpiry(_) | Op::LeaseCheckpoints(_) => return Err(Refusal::LeaderGone),
+            Op::LeaseExpiry(_) | Op::LeaseCheckpoints(_) => {
+                return Err(RequestError::LeaderChanged);
+            }
             Op::NextPut(_) => panic!("this version writes no commands of the next one"),
-            Op::Alarm(_) => panic!("what alarms do is modelled in alarms.rs"),
-            Op::MemberChange(_) => panic!("what becomes of members is modelled in members.rs"),
+            Op::Alarm(_) => panic!("alarms are modelled in alarms.rs"),
+            Op::MemberChange(_) => panic!("membership is modelled in members.rs"),
             Op::AuthChange(_) | Op::Login(_) => panic!("users are tested in auth.rs"),
         };
         if !work.changes.is_empty() {
@@ -162,19 +167,19 @@ impl Model {
             self.states.push(work.state);
             self.changes.push(work.changes);
         }
-        Ok(answer)
+        Ok(response)
     }
 
     pub(crate) fn range(
         &self,
         request: &RangeRequest,
-    ) -> Result<(Vec<KeyValue>, i64, bool), Refusal> {
+    ) -> Result<(Vec<KeyValue>, i64, bool), RequestError> {
         let (requested, current) = (request.revision, self.revision());
         if requested > current {
-            return Err(Refusal::FutureRevision { requested, current });
+            return Err(RequestError::FutureRevision { requested, current });
         }
         if requested > 0 && requested < self.compact_revision {
-            return Err(Refusal::Compacted {
+            return Err(RequestError::Compacted {
                 requested,
                 compacted: self.compact_revision,
             });
@@ -185,18 +190,18 @@ impl Model {
         ))
     }
 
-    fn check(&self, before: &State, request: &TxnRequest) -> Result<(), Refusal> {
+    fn check(&self, before: &State, request: &TxnRequest) -> Result<(), RequestError> {
         for op in path(before, request).1 {
             match op.request.as_ref().unwrap() {
                 Request::RequestPut(put) => self.check_put(before, put)?,
                 Request::RequestRange(range) => {
                     let (requested, current) = (range.revision, self.revision());
                     if requested > current {
-                        return Err(Refusal::FutureRevision { requested, current });
+                        return Err(RequestError::FutureRevision { requested, current });
                     }
                     let compacted = self.compact_revision;
                     if requested != 0 && requested < compacted {
-                        return Err(Refusal::Compacted {
+                        return Err(RequestError::Compacted {
                             requested,
                             compacted,
                         });
@@ -209,12 +214,12 @@ impl Model {
         Ok(())
     }
 
-    fn check_put(&self, before: &State, request: &PutRequest) -> Result<(), Refusal> {
+    fn check_put(&self, before: &State, request: &PutRequest) -> Result<(), RequestError> {
         if request.lease != 0 && !self.leases.contains_key(&request.lease) {
-            return Err(Refusal::LeaseNotFound(request.lease));
+            return Err(RequestError::LeaseNotFound(request.lease));
         }
         if (request.ignore_value || request.ignore_lease) && !before.contains_key(&request.key) {
-            Err(Refusal::KeyNotFound)
+            Err(RequestError::KeyNotFound)
         } else {
             Ok(())
         }
@@ -318,14 +323,14 @@ impl Work {
 }
 
 fn select(state: &State, key: &[u8], range_end: &[u8]) -> Vec<KeyValue> {
-    let is_meant = |found: &[u8]| match range_end {
+    let is_selected = |found: &[u8]| match range_end {
         [] => found == key,
         [0] => found >= key,
         end => found >= key && found < end,
     };
     state
         .values()
-        .filter(|kv| is_meant(&kv.key))
+        .filter(|kv| is_selected(&kv.key))
         .cloned()
         .collect()
 }

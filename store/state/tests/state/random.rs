@@ -1,6 +1,6 @@
 //! Random commands with all options against the model, on both engines, with restarts, and crashes at any write.
 //!
-//! A second machine, which keeps no value in memory and gets its entries in other portions, must answer the same. The
+//! A second state machine, which caches no values and batches entries differently, must return the same results. The
 //! seeds are those of `testkit`. `SEED` replays one run on each engine; `COMMANDS` sets how many commands each engine
 //! gets.
 
@@ -9,66 +9,69 @@ use std::sync::Arc;
 use holdfast_proto::etcd::etcdserverpb::RangeRequest;
 use holdfast_state::engine::StateEngine;
 use holdfast_state::engine::memory::MemoryEngine;
-use holdfast_state::{Entry, LogId, Machine, Options, Outcome, Refusal, StoreError, Sweep, View};
+use holdfast_state::{
+    ApplyResult, Entry, GarbageCollector, LogId, Options, RequestError, StateMachine, StoreError,
+    View,
+};
 use holdfast_testkit::{from_env, seed};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use crate::check::{check_all_revisions, check_changes, check_history, check_range, check_view};
 use crate::commands::entry;
-use crate::engines::{Bench, Memory};
-use crate::faulty::{Death, Faulty};
+use crate::engines::{Memory, TestEngine};
+use crate::faulty::{CrashPoint, Faulty};
 use crate::generate::{command, range};
 use crate::model::Model;
 
-type Answers = Vec<Result<holdfast_state::Answer, Refusal>>;
+type Results = Vec<Result<holdfast_state::CommandResponse, RequestError>>;
 
 /// Commands of one run: all states are kept, and at its end all of them are compared.
 const RUN: usize = 2_500;
-/// Questions asked of each new state.
-const QUESTIONS: usize = 12;
-/// Questions remembered with the revision at which they were asked first.
+/// Queries run against each new state.
+const QUERIES: usize = 12;
+/// Queries that are repeated at the revision at which they first ran.
 const REMEMBERED: usize = 16;
 
 /// All in memory, nothing in memory, and two budgets that are always overrun.
 const BUDGETS: [usize; 4] = [1 << 20, 0, 1500, 400];
 
 struct Run<'a> {
-    bench: &'a mut dyn Bench,
+    backend: &'a mut dyn TestEngine,
     random: StdRng,
     options: Options,
     /// None while it is down.
-    up: Option<(Machine, Arc<Faulty>)>,
-    /// Holds no value in memory, and may lag behind the end of the log.
-    shadow: Machine,
+    up: Option<(StateMachine, Arc<Faulty>)>,
+    /// Holds no value in memory, and may lag after the end of the log.
+    shadow: StateMachine,
     model: Model,
     log: Vec<Entry>,
-    answers: Vec<Answers>,
+    results: Vec<Results>,
     commands: usize,
-    /// Views that somebody still reads, each with the compacted revision it shows.
+    /// Views that are still held, each with its compacted revision.
     held: Vec<(Arc<View>, i64)>,
-    /// Questions of the past, each with its revision.
+    /// Earlier queries, each with its revision.
     remembered: Vec<RangeRequest>,
     crashes: usize,
 }
 
-fn open(bench: &dyn Bench, options: &Options) -> (Machine, Arc<Faulty>) {
-    let engine = Faulty::new(bench.engine());
-    let machine = Machine::open(engine.clone(), options.clone()).unwrap();
+fn open(backend: &dyn TestEngine, options: &Options) -> (StateMachine, Arc<Faulty>) {
+    let engine = Faulty::new(backend.engine());
+    let machine = StateMachine::open(engine.clone(), options.clone()).unwrap();
     (machine, engine)
 }
 
-fn death(random: &mut StdRng) -> Death {
-    [Death::BeforeWrite, Death::AfterWrite][random.random_range(0..2)]
+fn crash_point(random: &mut StdRng) -> CrashPoint {
+    [CrashPoint::BeforeWrite, CrashPoint::AfterWrite][random.random_range(0..2)]
 }
 
 /// The index of the last entry applied.
-fn applied(machine: &Machine) -> usize {
+fn applied(machine: &StateMachine) -> usize {
     machine.applied().map_or(0, |id| id.index as usize)
 }
 
 impl<'a> Run<'a> {
-    fn new(bench: &'a mut dyn Bench, seed: u64) -> Self {
+    fn new(backend: &'a mut dyn TestEngine, seed: u64) -> Self {
         let mut random = StdRng::seed_from_u64(seed);
         let value_budget_bytes = BUDGETS[random.random_range(0..BUDGETS.len())];
         let options = Options { value_budget_bytes };
@@ -76,14 +79,14 @@ impl<'a> Run<'a> {
             value_budget_bytes: 0,
         };
         Self {
-            up: Some(open(bench, &options)),
-            shadow: Machine::open(Arc::new(MemoryEngine::new()), none).unwrap(),
-            bench,
+            up: Some(open(backend, &options)),
+            shadow: StateMachine::open(Arc::new(MemoryEngine::new()), none).unwrap(),
+            backend,
             random,
             options,
             model: Model::new(),
             log: Vec::new(),
-            answers: Vec::new(),
+            results: Vec::new(),
             commands: 0,
             held: Vec::new(),
             remembered: Vec::new(),
@@ -91,14 +94,14 @@ impl<'a> Run<'a> {
         }
     }
 
-    fn machine(&mut self) -> &mut Machine {
+    fn machine(&mut self) -> &mut StateMachine {
         &mut self.up.as_mut().unwrap().0
     }
 
     /// Commands of one entry: mostly few, now and then as many as a busy proposer packs.
     fn entry(&mut self) {
-        let most = [2, 6, 65][self.random.random_range(0..3)];
-        let count = self.random.random_range(0..most);
+        let max = [2, 6, 65][self.random.random_range(0..3)];
+        let count = self.random.random_range(0..max);
         let mut ops = Vec::new();
         let mut expected = Vec::new();
         for _ in 0..count {
@@ -107,11 +110,11 @@ impl<'a> Run<'a> {
             ops.push(op);
         }
         self.commands += count;
-        self.answers.push(expected);
+        self.results.push(expected);
         self.log.push(entry(self.log.len() as u64 + 1, ops));
     }
 
-    /// Applies new entries together; sometimes the engine dies meanwhile.
+    /// Applies new entries as one batch; sometimes the engine crashes during it.
     fn step(&mut self) {
         let from = self.log.len();
         for _ in 0..self.random.random_range(1..4) {
@@ -121,9 +124,9 @@ impl<'a> Run<'a> {
         let from = from.saturating_sub(2 * usize::from(self.random.random_bool(0.2)));
         let (machine, engine) = self.up.as_mut().unwrap();
         if self.random.random_bool(0.04) {
-            engine.die_after(0, death(&mut self.random));
-            let died = machine.apply(&self.log[from..]);
-            assert!(matches!(died, Err(StoreError::Engine { .. })));
+            engine.crash_after(0, crash_point(&mut self.random));
+            let crash_error = machine.apply(&self.log[from..]);
+            assert!(matches!(crash_error, Err(StoreError::Engine { .. })));
             let stopped = machine.apply(&self.log[from..]);
             assert!(matches!(stopped, Err(StoreError::Stopped)));
             assert!(matches!(machine.flush(), Err(StoreError::Stopped)));
@@ -131,7 +134,7 @@ impl<'a> Run<'a> {
         }
         let before = applied(machine);
         let outcome = machine.apply(&self.log[from..]).unwrap();
-        check_outcome(&outcome, &self.answers[before..], &self.model);
+        check_outcome(&outcome, &self.results[before..], &self.model);
         self.check();
         self.follow();
         if self.random.random_bool(0.1) {
@@ -142,66 +145,63 @@ impl<'a> Run<'a> {
 
     fn check(&mut self) {
         let revision = self.model.revision();
-        let mut questions: Vec<_> = (0..QUESTIONS)
+        let mut queries: Vec<_> = (0..QUERIES)
             .map(|_| range(&mut self.random, revision))
             .collect();
-        questions.extend(self.remembered.iter().cloned());
+        queries.extend(self.remembered.iter().cloned());
         let machine = &self.up.as_ref().unwrap().0;
-        check_view(machine, &self.model, &questions);
+        check_view(machine, &self.model, &queries);
         let reader = machine.reader();
         check_history(&reader, &reader.view(), &self.model, &mut self.random);
         if applied(&self.shadow) == self.log.len() {
-            check_view(&self.shadow, &self.model, &questions);
+            check_view(&self.shadow, &self.model, &queries);
             let reader = self.shadow.reader();
             check_history(&reader, &reader.view(), &self.model, &mut self.random);
         }
-        // Remember a question with the current revision, to ask it again when that revision is past.
-        let place = self.random.random_range(0..REMEMBERED);
-        let question = RangeRequest {
+        // Save a query with the current revision, to repeat it when that revision is in the past.
+        let pos = self.random.random_range(0..REMEMBERED);
+        let query = RangeRequest {
             revision,
-            ..questions.swap_remove(0)
+            ..queries.swap_remove(0)
         };
-        match self.remembered.get_mut(place) {
-            Some(old) => *old = question,
-            None => self.remembered.push(question),
+        match self.remembered.get_mut(pos) {
+            Some(old) => *old = query,
+            None => self.remembered.push(query),
         }
     }
 
-    /// The second machine applies the entries that it lacks, or some of them.
+    /// The second state machine applies the entries that it lacks, or some of them.
     fn follow(&mut self) {
         while applied(&self.shadow) < self.log.len() && self.random.random_bool(0.8) {
             let from = applied(&self.shadow);
             let to = (from + self.random.random_range(1..5)).min(self.log.len());
             let outcome = self.shadow.apply(&self.log[from..to]).unwrap();
-            check_outcome(&outcome, &self.answers[from..to], &self.model);
+            check_outcome(&outcome, &self.results[from..to], &self.model);
         }
     }
 
-    /// The process dies: the state is that of a flush, and the log replays the rest, in portions of any size.
+    /// Crashes: the state reverts to a flush, and the rest is replayed from the log in batches of any size.
     fn crash(&mut self) {
         self.crashes += 1;
         let durable = self.machine().durable().unwrap();
         self.held.clear();
         self.up = None;
-        self.bench.crash();
-        self.up = Some(open(self.bench, &self.options));
+        self.backend.crash();
+        self.up = Some(open(self.backend, &self.options));
         assert_eq!(
             self.machine().applied(),
-            durable.as_ref().map(|name| name.applied)
+            durable.as_ref().map(|meta| meta.applied)
         );
         let revision = self.machine().reader().view().revision;
-        assert_eq!(revision, durable.map_or(1, |name| name.revision));
+        assert_eq!(revision, durable.map_or(1, |meta| meta.revision));
         let mut from = applied(self.machine());
         while from < self.log.len() {
-            let most = [3, 50, usize::MAX][self.random.random_range(0..3)];
-            let to = (from
-                + self
-                    .random
-                    .random_range(1..=most.min(self.log.len() - from)))
-            .min(self.log.len());
+            let max = [3, 50, usize::MAX][self.random.random_range(0..3)];
+            let to = (from + self.random.random_range(1..=max.min(self.log.len() - from)))
+                .min(self.log.len());
             let (machine, _) = self.up.as_mut().unwrap();
             let outcome = machine.apply(&self.log[from..to]).unwrap();
-            check_outcome(&outcome, &self.answers[from..to], &self.model);
+            check_outcome(&outcome, &self.results[from..to], &self.model);
             from = to;
             if self.random.random_bool(0.05) {
                 self.machine().flush().unwrap();
@@ -210,48 +210,51 @@ impl<'a> Run<'a> {
         self.check();
     }
 
-    /// What may come between two batches.
+    /// Runs a random event between two batches.
     fn between(&mut self) {
         match self.random.random_range(0..40) {
             0 => {
-                let name = self.machine().flush().unwrap().unwrap();
-                assert_eq!(Some(name.applied), self.machine().applied());
-                assert_eq!(name.revision, self.model.revision());
+                let meta = self.machine().flush().unwrap().unwrap();
+                assert_eq!(Some(meta.applied), self.machine().applied());
+                assert_eq!(meta.revision, self.model.revision());
             }
-            // The engine flushes when it likes, too.
+            // The engine may also flush by itself.
             1 | 2 => self.up.as_ref().unwrap().1.flush().unwrap(),
             3 => {
                 self.held.clear();
                 self.up = None;
-                self.bench.restart();
-                self.up = Some(open(self.bench, &self.options));
+                self.backend.restart();
+                self.up = Some(open(self.backend, &self.options));
                 let end = self.log.len();
                 assert_eq!(applied(self.machine()), end);
                 self.check();
             }
             4 => self.crash(),
             9..15 => {
-                let mut sweep = Sweep::new(self.machine().reader());
-                sweep.raise_horizon().unwrap();
+                let mut gc = GarbageCollector::new(self.machine().reader());
+                gc.raise_horizon().unwrap();
                 let (_, engine) = self.up.as_ref().unwrap();
                 if self.random.random_bool(0.1) {
-                    engine.die_after(self.random.random_range(0..2), death(&mut self.random));
+                    engine.crash_after(
+                        self.random.random_range(0..2),
+                        crash_point(&mut self.random),
+                    );
                 }
-                // The sweep often stops before its end.
+                // GC often stops before its end.
                 for _ in 0..self.random.random_range(0..4) {
-                    let swept = sweep.step(self.random.random_range(1..20));
-                    if engine.is_dead() {
-                        assert!(matches!(swept, Err(StoreError::Engine { .. })));
-                        drop(sweep);
+                    let progress = gc.step(self.random.random_range(1..20));
+                    if engine.has_crashed() {
+                        assert!(matches!(progress, Err(StoreError::Engine { .. })));
+                        drop(gc);
                         return self.crash();
                     }
-                    swept.unwrap();
+                    progress.unwrap();
                 }
-                engine.live_on();
+                engine.cancel_crash();
                 self.check();
             }
             15..18 => {
-                self.bench.rewrite(&mut self.random);
+                self.backend.compact_some(&mut self.random);
                 self.check();
             }
             18 => {
@@ -295,11 +298,11 @@ impl<'a> Run<'a> {
     }
 }
 
-fn check_outcome(outcome: &Outcome, expected: &[Answers], model: &Model) {
+fn check_outcome(outcome: &ApplyResult, expected: &[Results], model: &Model) {
     let expected: Vec<_> = expected.iter().flatten().collect();
-    assert_eq!(outcome.answers.len(), expected.len());
-    for (found, expected) in outcome.answers.iter().zip(expected) {
-        assert_eq!(&found.outcome, expected);
+    assert_eq!(outcome.results.len(), expected.len());
+    for (found, expected) in outcome.results.iter().zip(expected) {
+        assert_eq!(&found.result, expected);
     }
     for set in &outcome.changes {
         check_changes(set, &model.changes[set.revision as usize - 1], -1);
@@ -310,14 +313,14 @@ fn check_outcome(outcome: &Outcome, expected: &[Answers], model: &Model) {
 }
 
 /// Runs until there were `commands` commands.
-fn run(commands: usize, mut new_bench: impl FnMut() -> Box<dyn Bench>) {
+fn run(commands: usize, mut new_backend: impl FnMut() -> Box<dyn TestEngine>) {
     let commands = from_env("COMMANDS").map_or(commands, |commands| commands as usize);
     let (mut done, mut crashes, mut revisions) = (0, 0, 0);
     for seed in seed().. {
         // A failed run leaves its seed as the last one.
         eprintln!("SEED={seed}");
-        let mut bench = new_bench();
-        let mut run = Run::new(&mut *bench, seed);
+        let mut backend = new_backend();
+        let mut run = Run::new(&mut *backend, seed);
         while run.commands < RUN {
             run.step();
             run.between();
@@ -357,14 +360,14 @@ fn members_that_batch_differently_agree() {
         .collect();
     let run = |batch: usize, value_budget_bytes| {
         let engine = Arc::new(MemoryEngine::new());
-        let mut machine = Machine::open(engine, Options { value_budget_bytes }).unwrap();
+        let mut machine = StateMachine::open(engine, Options { value_budget_bytes }).unwrap();
         let outcomes: Vec<_> = log
             .chunks(batch)
             .map(|entries| machine.apply(entries).unwrap())
             .collect();
-        let answers: Vec<_> = outcomes
+        let results: Vec<_> = outcomes
             .iter()
-            .flat_map(|outcome| outcome.answers.clone())
+            .flat_map(|outcome| outcome.results.clone())
             .collect();
         assert_eq!(
             machine.applied(),
@@ -373,7 +376,7 @@ fn members_that_batch_differently_agree() {
                 index: 199
             })
         );
-        (answers, machine.reader().view().revision)
+        (results, machine.reader().view().revision)
     };
     let expected = run(1, 1 << 20);
     for (batch, budget) in [(2, 0), (7, 1000), (199, 1 << 20)] {

@@ -6,13 +6,14 @@ use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::RangeRequest;
 use holdfast_proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
 use holdfast_state::engine::memory::MemoryEngine;
-use holdfast_state::{Machine, Options, Refusal};
+use holdfast_state::{Options, RequestError, StateMachine};
 
 use crate::commands::{apply, delete, keys, put, range, read};
 
 /// Keys a, b, c, d, then b again, then without c: revisions 2 to 7.
-fn machine() -> Machine {
-    let mut machine = Machine::open(Arc::new(MemoryEngine::new()), Options::default()).unwrap();
+fn machine() -> StateMachine {
+    let mut machine =
+        StateMachine::open(Arc::new(MemoryEngine::new()), Options::default()).unwrap();
     let mut ops: Vec<_> = ["a", "b", "c", "d"]
         .iter()
         .map(|key| Op::Put(put(key, "1")))
@@ -27,8 +28,8 @@ fn machine() -> Machine {
 fn range_end_selects_one_key_all_keys_or_an_interval() {
     let machine = machine();
     let found = |key: &str, end: &str| {
-        let answer = read(&machine, &range(key, end)).unwrap();
-        keys(&answer).concat()
+        let response = read(&machine, &range(key, end)).unwrap();
+        keys(&response).concat()
     };
     assert_eq!(found("b", ""), "b");
     assert_eq!(found("b", "\0"), "bd");
@@ -108,16 +109,16 @@ fn an_old_revision_shows_old_values_and_deleted_keys() {
 }
 
 #[test]
-fn a_future_revision_is_refused() {
+fn a_future_revision_is_rejected() {
     let request = RangeRequest {
         revision: 8,
         ..range("a", "")
     };
-    let refusal = Refusal::FutureRevision {
+    let error = RequestError::FutureRevision {
         requested: 8,
         current: 7,
     };
-    assert_eq!(read(&machine(), &request), Err(refusal));
+    assert_eq!(read(&machine(), &request), Err(error));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! A transaction that only reads has one answer, whether it went through the log or not.
+//! A read-only transaction has the same response whether or not it goes through the log.
 
 use std::sync::Arc;
 
@@ -7,14 +7,15 @@ use holdfast_proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, 
 use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_proto::etcd::etcdserverpb::{Compare, RangeRequest, RequestOp, TxnRequest};
 use holdfast_state::engine::memory::MemoryEngine;
-use holdfast_state::{Answer, Machine, Options, Refusal};
+use holdfast_state::{CommandResponse, Options, RequestError, StateMachine};
 
 use crate::commands::{apply, apply_one, compact, delete, op, put, range};
 use crate::counting::Counting;
 
 /// Keys a (twice) and b, compacted at 3: revisions 2 to 4.
-fn machine() -> Machine {
-    let mut machine = Machine::open(Arc::new(MemoryEngine::new()), Options::default()).unwrap();
+fn machine() -> StateMachine {
+    let mut machine =
+        StateMachine::open(Arc::new(MemoryEngine::new()), Options::default()).unwrap();
     let puts = [("a", "1"), ("a", "2"), ("b", "1")].map(|(key, value)| Op::Put(put(key, value)));
     apply(&mut machine, puts.into());
     apply_one(&mut machine, compact(3)).unwrap();
@@ -22,17 +23,22 @@ fn machine() -> Machine {
 }
 
 /// Evaluates a transaction in both ways, which must agree.
-fn evaluate(machine: &mut Machine, request: &TxnRequest) -> Result<bool, Refusal> {
+fn evaluate(machine: &mut StateMachine, request: &TxnRequest) -> Result<bool, RequestError> {
     let reader = machine.reader();
     let read = reader.txn(&reader.view(), request).unwrap();
     let applied = apply_one(machine, Op::Txn(request.clone()));
-    assert_eq!(read.clone().map(Answer::Txn), applied, "{request:?}");
-    read.map(|answer| answer.succeeded)
+    assert_eq!(
+        read.clone().map(CommandResponse::Txn),
+        applied,
+        "{request:?}"
+    );
+    read.map(|response| response.succeeded)
 }
 
 #[test]
-fn the_reach_of_a_transaction_counts_the_keys_that_it_looks_at() {
-    let mut machine = Machine::open(Arc::new(MemoryEngine::new()), Options::default()).unwrap();
+fn the_scan_estimate_counts_the_keys_that_a_transaction_examines() {
+    let mut machine =
+        StateMachine::open(Arc::new(MemoryEngine::new()), Options::default()).unwrap();
     let puts = (0..100).map(|number| Op::Put(put(&format!("{number:03}"), "")));
     apply(&mut machine, puts.collect());
     let all = |edit: fn(&mut RangeRequest)| {
@@ -45,7 +51,7 @@ fn the_reach_of_a_transaction_counts_the_keys_that_it_looks_at() {
             success: ops,
             ..TxnRequest::default()
         };
-        (machine.reader().reach(&request), request)
+        (machine.reader().estimate_scanned_keys(&request), request)
     };
     assert_eq!(of(vec![all(|_| {})]).0, 100);
     assert_eq!(of(vec![all(|range| range.limit = 7)]).0, 7);
@@ -178,7 +184,7 @@ fn a_compare_of_many_keys_is_charged_for_its_reads_and_needs_one_scan() {
     let options = Options {
         value_budget_bytes: 0,
     };
-    let mut machine = Machine::open(engine.clone(), options).unwrap();
+    let mut machine = StateMachine::open(engine.clone(), options).unwrap();
     let value = "v".repeat(100);
     let puts = (0..KEYS).map(|number| Op::Put(put(&format!("k{number:05}"), &value)));
     apply(&mut machine, puts.collect());
@@ -187,23 +193,23 @@ fn a_compare_of_many_keys_is_charged_for_its_reads_and_needs_one_scan() {
         success: vec![op(then)],
         failure: vec![],
     };
-    let of_values = all_have(TargetUnion::Value(value.clone().into()));
-    let of_versions = all_have(TargetUnion::Version(1));
+    let by_value = all_have(TargetUnion::Value(value.clone().into()));
+    let by_version = all_have(TargetUnion::Version(1));
     let read = || Request::RequestRange(range("a", ""));
 
     let reader = machine.reader();
     let view = reader.view();
     let succeeded = |compare: &Compare, work| {
         let request = if_all(compare.clone(), read());
-        let answer = reader.txn_within(&view, &request, work, &|| true);
-        let answer = answer.unwrap().unwrap();
-        answer.map(|answer| answer.succeeded)
+        let response = reader.txn_within(&view, &request, work, &|| true);
+        let response = response.unwrap().unwrap();
+        response.map(|response| response.succeeded)
     };
-    assert_eq!(succeeded(&of_versions, KEYS as u64 - 1), None);
-    assert_eq!(succeeded(&of_versions, KEYS as u64 + 100), Some(true));
-    assert_eq!(succeeded(&of_values, 8 * KEYS as u64 - 1), None);
+    assert_eq!(succeeded(&by_version, KEYS as u64 - 1), None);
+    assert_eq!(succeeded(&by_version, KEYS as u64 + 100), Some(true));
+    assert_eq!(succeeded(&by_value, 8 * KEYS as u64 - 1), None);
     let reads = engine.reads_of(|| {
-        assert_eq!(succeeded(&of_values, u64::MAX), Some(true));
+        assert_eq!(succeeded(&by_value, u64::MAX), Some(true));
     });
     assert!(reads.gets <= 20 && reads.scans == 1, "{reads:?}");
     let reads = engine.reads_of(|| {
@@ -212,22 +218,22 @@ fn a_compare_of_many_keys_is_charged_for_its_reads_and_needs_one_scan() {
     });
     assert!(reads.gets + reads.items < 40, "it ends early: {reads:?}");
     let reads = engine.reads_of(|| {
-        let request = if_all(of_values.clone(), read());
-        let answer = reader.txn_within(&view, &request, u64::MAX, &|| false);
-        assert_eq!(answer.unwrap(), Ok(None));
+        let request = if_all(by_value.clone(), read());
+        let response = reader.txn_within(&view, &request, u64::MAX, &|| false);
+        assert_eq!(response.unwrap(), Ok(None));
     });
-    assert!(reads.gets + reads.items < 40, "nobody waits: {reads:?}");
+    assert!(reads.gets + reads.items < 40, "cancelled: {reads:?}");
 
     // The same in a transaction that writes, after other changes in its batch.
     let mut outcome = |before: Vec<Op>| {
         let mut ops = before;
         let then = Request::RequestPut(put("other", ""));
-        ops.push(Op::Txn(if_all(of_values.clone(), then)));
-        let mut answer = None;
-        let reads = engine.reads_of(|| answer = apply(&mut machine, ops).answers.pop());
+        ops.push(Op::Txn(if_all(by_value.clone(), then)));
+        let mut response = None;
+        let reads = engine.reads_of(|| response = apply(&mut machine, ops).results.pop());
         assert!(reads.gets <= 20, "{reads:?}");
-        match answer.unwrap().outcome {
-            Ok(Answer::Txn(answer)) => answer.succeeded,
+        match response.unwrap().result {
+            Ok(CommandResponse::Txn(response)) => response.succeeded,
             other => panic!("{other:?}"),
         }
     };

@@ -1,16 +1,16 @@
-//! Snapshots on their way from one member to another: made, sent in pieces over a bad line, verified, installed.
+//! Snapshot transfer: checkpointing, chunked sending over an unreliable connection, verification and installation.
 //!
 //! `SEED` replays a run.
 
 use std::sync::Arc;
 
 use holdfast_proto::command::command::Op;
+use holdfast_state::engine::checkpoint::{Checkpoint, MAX_CHUNK_BYTES, Manifest};
 use holdfast_state::engine::memory::MemoryEngine;
-use holdfast_state::engine::{Family, StateEngine, Step};
-use holdfast_state::snapshot::{
-    Arrived, CHUNK, Checkpoint, Manifest, ReceiveError, Received, Receiver,
-};
-use holdfast_state::{Entry, Machine, Options, snapshot};
+use holdfast_state::engine::{StateEngine, Step, meta};
+use holdfast_state::schema::Family;
+use holdfast_state::snapshot::{ReceiveError, Received, ReceivedState, Receiver};
+use holdfast_state::{Entry, Options, StateMachine};
 use holdfast_testkit::seed;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -41,12 +41,9 @@ pub(crate) fn items(engine: &dyn StateEngine) -> Vec<(Family, Vec<u8>, Vec<u8>)>
     items
 }
 
-fn hash(machine: &Machine) -> u32 {
+fn hash(machine: &StateMachine) -> u32 {
     let reader = machine.reader();
-    reader
-        .hash_whole(&reader.view(), &|| true)
-        .unwrap()
-        .unwrap()
+    reader.hash_all(&reader.view(), &|| true).unwrap().unwrap()
 }
 
 /// A history and the model of it.
@@ -63,7 +60,7 @@ impl History {
         }
     }
 
-    /// So many more entries of random commands.
+    /// Appends entries of random commands.
     pub(crate) fn grow(&mut self, random: &mut StdRng, entries: usize) {
         for _ in 0..entries {
             let mut ops: Vec<Op> = Vec::new();
@@ -76,42 +73,42 @@ impl History {
         }
     }
 
-    /// Applies what the machine does not have.
-    pub(crate) fn feed(&self, machine: &mut Machine) {
+    /// Applies what the state machine does not have.
+    pub(crate) fn apply_to(&self, machine: &mut StateMachine) {
         machine.apply(&self.entries).unwrap();
     }
 }
 
-/// Sends everything in order, in chunks of random sizes. Now and then the line breaks, so that some of what was sent is
-/// lost and the sender has to ask; some chunks arrive damaged. Returns the number of breaks.
+/// Sends everything in order, in chunks of random sizes. The connection sometimes breaks, so that data is lost and the
+/// sender has to query the position; some chunks are corrupted. Returns the number of breaks.
 fn send(checkpoint: &Checkpoint, receiver: &mut Receiver, random: &mut StdRng) -> usize {
     let files = checkpoint.manifest().files.clone();
-    let most = [100, 5_000, CHUNK][random.random_range(0..3)];
-    let odds = [0.0, 0.02, 0.2][random.random_range(0..3)];
-    let mut buffer = vec![0; most];
+    let max_len = [100, 5_000, MAX_CHUNK_BYTES][random.random_range(0..3)];
+    let probability = [0.0, 0.02, 0.2][random.random_range(0..3)];
+    let mut buffer = vec![0; max_len];
     let mut breaks = 0;
-    // Each damaged chunk costs its whole file once more.
+    // Each corrupt chunk costs its whole file once more.
     let mut corruptions = random.random_range(0..4);
     'line: loop {
-        let have = receiver.have();
-        let (mut file, mut offset) = (have.file, have.offset);
+        let position = receiver.position();
+        let (mut file, mut offset) = (position.file, position.offset);
         let mut is_lost = false;
         while file < files.len() {
             while offset < files[file].size {
-                let len = random.random_range(1..=most);
+                let len = random.random_range(1..=max_len);
                 let read = checkpoint.read(file, offset, &mut buffer[..len]).unwrap();
                 assert!(read > 0);
-                is_lost |= random.random_bool(odds);
+                is_lost |= random.random_bool(probability);
                 if !is_lost {
-                    if corruptions > 0 && random.random_bool(odds) {
+                    if corruptions > 0 && random.random_bool(probability) {
                         corruptions -= 1;
                         buffer[random.random_range(0..read)] ^= 1 << random.random_range(0..8);
                     }
                     receiver.write(file, offset, &buffer[..read]).unwrap();
                 } else if random.random_bool(0.5) {
-                    // What comes behind a gap is refused and changes nothing.
-                    let refused = receiver.write(file, offset + 1, &buffer[..read]);
-                    assert!(matches!(refused, Err(ReceiveError::Order(_))));
+                    // What comes after a gap is rejected and changes nothing.
+                    let rejected = receiver.write(file, offset + 1, &buffer[..read]);
+                    assert!(matches!(rejected, Err(ReceiveError::OutOfOrder(_))));
                     breaks += 1;
                     continue 'line;
                 }
@@ -120,14 +117,17 @@ fn send(checkpoint: &Checkpoint, receiver: &mut Receiver, random: &mut StdRng) -
             let sum = checkpoint.checksum(file).unwrap();
             match receiver.end_file(file, sum) {
                 Ok(()) => {}
-                Err(ReceiveError::Order(have)) if is_lost => {
-                    assert!(have == receiver.have());
+                Err(ReceiveError::OutOfOrder(position)) if is_lost => {
+                    assert!(position == receiver.position());
                     breaks += 1;
                     continue 'line;
                 }
                 Err(ReceiveError::Checksum { file: name }) => {
                     assert_eq!(name, files[file].name);
-                    assert_eq!((receiver.have().file, receiver.have().offset), (file, 0));
+                    assert_eq!(
+                        (receiver.position().file, receiver.position().offset),
+                        (file, 0)
+                    );
                     breaks += 1;
                     continue 'line;
                 }
@@ -143,8 +143,8 @@ fn send(checkpoint: &Checkpoint, receiver: &mut Receiver, random: &mut StdRng) -
 trait Kind {
     fn engine(&mut self) -> Arc<dyn StateEngine>;
     fn receiver(&mut self, manifest: Manifest) -> Receiver;
-    fn install(&mut self, machine: &mut Machine, received: Received);
-    /// Whether those who read the old state can still do so.
+    fn install(&mut self, machine: &mut StateMachine, received: Received);
+    /// Returns whether readers of the old state can continue.
     fn keeps_old(&self) -> bool;
 }
 
@@ -159,9 +159,9 @@ impl Kind for InMemory {
         Receiver::in_memory(manifest, 1 << 30).unwrap()
     }
 
-    fn install(&mut self, machine: &mut Machine, received: Received) {
-        let Arrived::Items(source) = received.arrived() else {
-            panic!("another kind arrived");
+    fn install(&mut self, machine: &mut StateMachine, received: Received) {
+        let ReceivedState::Items(source) = received.state() else {
+            panic!("unexpected kind of snapshot");
         };
         machine.install(source).unwrap();
     }
@@ -176,25 +176,25 @@ fn transfers(kind: &mut dyn Kind, random: &mut StdRng) -> usize {
     // The receiver has a part of the history, and a view of that part is held over the installation.
     let shared = random.random_range(0..60);
     history.grow(random, shared);
-    let mut receiving = Machine::open(kind.engine(), NOTHING_CACHED).unwrap();
-    history.feed(&mut receiving);
+    let mut receiving = StateMachine::open(kind.engine(), NOTHING_CACHED).unwrap();
+    history.apply_to(&mut receiving);
     let (reader, old) = (receiving.reader(), receiving.reader().view());
     let old_model = history.model.clone();
 
     let grown = random.random_range(1..150);
     history.grow(random, grown);
-    let mut sending = Machine::open(kind.engine(), NOTHING_CACHED).unwrap();
-    history.feed(&mut sending);
+    let mut sending = StateMachine::open(kind.engine(), NOTHING_CACHED).unwrap();
+    history.apply_to(&mut sending);
     let (sent_items, sent_hash) = (items(&*sending.reader().engine()), hash(&sending));
     let checkpoint = sending.reader().engine().checkpoint().unwrap();
-    let name = sending.durable().unwrap().unwrap();
-    assert_eq!(checkpoint.name(), &name);
+    let meta = sending.durable().unwrap().unwrap();
+    assert_eq!(checkpoint.meta(), &meta);
     let then = history.model.clone();
 
     // The sender changes further, and the checkpoint does not.
     let later = random.random_range(0..30);
     history.grow(random, later);
-    history.feed(&mut sending);
+    history.apply_to(&mut sending);
     sending.reader().engine().flush().unwrap();
     sending.reader().engine().compact_all().unwrap();
     let manifest = Manifest::decode(&checkpoint.manifest().encode()).unwrap();
@@ -203,20 +203,20 @@ fn transfers(kind: &mut dyn Kind, random: &mut StdRng) -> usize {
     let breaks = send(&checkpoint, &mut receiver, random);
     drop(checkpoint);
     let received = receiver.finish().unwrap();
-    assert_eq!(received.name(), &name);
+    assert_eq!(received.meta(), &meta);
     kind.install(&mut receiving, received);
 
-    assert_eq!(receiving.applied(), Some(name.applied));
-    assert_eq!(receiving.membership(), &name.membership);
-    assert_eq!(receiving.durable().unwrap(), Some(name.clone()));
+    assert_eq!(receiving.applied(), Some(meta.applied));
+    assert_eq!(receiving.membership(), &meta.membership);
+    assert_eq!(receiving.durable().unwrap(), Some(meta.clone()));
     assert_eq!(
-        snapshot::installed(&*reader.engine()).unwrap(),
-        Some(name.applied)
+        meta::installed(&*reader.engine()).unwrap(),
+        Some(meta.applied)
     );
     assert!(items(&*reader.engine()) == sent_items);
     assert_eq!(hash(&receiving), sent_hash);
-    let questions: Vec<_> = (0..20).map(|_| range(random, then.revision())).collect();
-    check_view(&receiving, &then, &questions);
+    let queries: Vec<_> = (0..20).map(|_| range(random, then.revision())).collect();
+    check_view(&receiving, &then, &queries);
     check_all_revisions(&receiving, &then);
     // A view of the old state still shows that state.
     if kind.keeps_old() || then.compact_revision <= old_model.revision() {
@@ -229,14 +229,14 @@ fn transfers(kind: &mut dyn Kind, random: &mut StdRng) -> usize {
     }
     drop(old);
     // The receiver applies the entries that follow.
-    history.feed(&mut receiving);
+    history.apply_to(&mut receiving);
     assert_eq!(hash(&receiving), hash(&sending));
-    check_view(&receiving, &history.model, &questions);
+    check_view(&receiving, &history.model, &queries);
     breaks
 }
 
 #[test]
-fn a_state_arrives_as_it_was_over_a_line_that_breaks_and_corrupts() {
+fn an_image_is_transferred_intact_over_an_unreliable_connection() {
     let mut random = StdRng::seed_from_u64(seed());
     let breaks: usize = (0..8).map(|_| transfers(&mut InMemory, &mut random)).sum();
     eprintln!("{breaks} breaks");
@@ -249,74 +249,77 @@ fn an_empty_engine_has_no_checkpoint() {
 }
 
 #[test]
-fn a_snapshot_of_the_wrong_kind_or_too_large_is_refused() {
+fn a_snapshot_of_the_wrong_kind_or_too_large_is_rejected() {
     let engine: Arc<dyn StateEngine> = Arc::new(MemoryEngine::new());
-    let mut machine = Machine::open(engine.clone(), Options::default()).unwrap();
+    let mut machine = StateMachine::open(engine.clone(), Options::default()).unwrap();
     machine
         .apply(&[entry(1, vec![Op::Put(put("a", "1"))])])
         .unwrap();
     let manifest = engine.checkpoint().unwrap().manifest().clone();
-    let folder = tempfile::TempDir::new().unwrap();
-    let refused = Receiver::begin(&folder.path().join("db-1"), manifest.clone(), 0);
-    assert!(matches!(refused, Err(ReceiveError::Kind)));
+    let dir = tempfile::TempDir::new().unwrap();
+    let rejected = Receiver::begin(&dir.path().join("db-1"), manifest.clone(), 0);
+    assert!(matches!(rejected, Err(ReceiveError::Kind)));
     let size = manifest.size();
-    let refused = Receiver::in_memory(manifest, size - 1);
-    assert!(matches!(refused, Err(ReceiveError::NoRoom { .. })));
+    let rejected = Receiver::in_memory(manifest, size - 1);
+    assert!(matches!(
+        rejected,
+        Err(ReceiveError::InsufficientSpace { .. })
+    ));
 }
 
 mod rocks {
     use std::fs;
     use std::path::{Path, PathBuf};
 
-    use holdfast_state::engine::place::Place;
+    use holdfast_state::engine::dirs::DbDirs;
     use holdfast_state::engine::rocks::{RocksEngine, RocksOptions};
-    use holdfast_state::{SnapshotName, StoreError};
+    use holdfast_state::{SnapshotMeta, StoreError};
     use tempfile::TempDir;
 
     use super::*;
 
-    fn open(folder: &Path) -> Arc<dyn StateEngine> {
-        Arc::new(RocksEngine::open(folder, &RocksOptions::default()).unwrap())
+    fn open(dir: &Path) -> Arc<dyn StateEngine> {
+        Arc::new(RocksEngine::open(dir, &RocksOptions::default()).unwrap())
     }
 
     /// Installs a snapshot as a node does.
     fn install(
-        place: &Place,
-        machine: &mut Machine,
+        dirs: &DbDirs,
+        machine: &mut StateMachine,
         mut received: Received,
     ) -> Result<(), StoreError> {
-        let applied = received.name().applied;
-        let Arrived::Database(folder) = received.arrived() else {
-            panic!("another kind arrived");
+        let applied = received.meta().applied;
+        let ReceivedState::Database(dir) = received.state() else {
+            panic!("unexpected kind of snapshot");
         };
-        let folder = folder.to_owned();
-        let engine = open(&folder);
-        machine.move_to(engine, applied, || {
+        let dir = dir.to_owned();
+        let engine = open(&dir);
+        machine.switch_engine(engine, applied, || {
             received.keep();
-            place.switch(&folder).unwrap();
+            dirs.switch(&dir).unwrap();
             Ok(())
         })
     }
 
-    /// A folder for each member, as the server lays it out.
+    /// A directory for each member, as the server lays it out.
     #[derive(Default)]
-    struct OnDisk(Vec<(TempDir, Arc<Place>)>);
+    struct OnDisk(Vec<(TempDir, Arc<DbDirs>)>);
 
     impl Kind for OnDisk {
         fn engine(&mut self) -> Arc<dyn StateEngine> {
-            let folder = TempDir::new().unwrap();
-            let place = Place::open(folder.path()).unwrap();
-            let engine = open(&place.current().unwrap());
-            self.0.push((folder, Arc::new(place)));
+            let dir = TempDir::new().unwrap();
+            let dirs = DbDirs::open(dir.path()).unwrap();
+            let engine = open(&dirs.current().unwrap());
+            self.0.push((dir, Arc::new(dirs)));
             engine
         }
 
         fn receiver(&mut self, manifest: Manifest) -> Receiver {
             // The receiver was opened first.
-            Receiver::begin(&self.0[0].1.fresh(), manifest, 0).unwrap()
+            Receiver::begin(&self.0[0].1.next_path(), manifest, 0).unwrap()
         }
 
-        fn install(&mut self, machine: &mut Machine, received: Received) {
+        fn install(&mut self, machine: &mut StateMachine, received: Received) {
             install(&self.0[0].1, machine, received).unwrap();
         }
 
@@ -329,10 +332,10 @@ mod rocks {
     fn a_database_is_transferred_intact_over_an_unreliable_connection() {
         let mut random = StdRng::seed_from_u64(seed());
         for _ in 0..4 {
-            let mut disk = OnDisk::default();
-            transfers(&mut disk, &mut random);
-            for (folder, _) in disk.0 {
-                let names = names(folder.path());
+            let mut disk_error = OnDisk::default();
+            transfers(&mut disk_error, &mut random);
+            for (dir, _) in disk_error.0 {
+                let names = names(dir.path());
                 assert!(
                     names.iter().all(|name| !name.starts_with("checkpoint")),
                     "{names:?}"
@@ -341,15 +344,15 @@ mod rocks {
         }
     }
 
-    /// The same name for another entry.
-    fn renamed(name: &SnapshotName) -> SnapshotName {
-        let mut other = name.clone();
+    /// Returns the same metadata with another log index.
+    fn with_next_index(meta: &SnapshotMeta) -> SnapshotMeta {
+        let mut other = meta.clone();
         other.applied.index += 1;
         other
     }
 
-    fn names(folder: &Path) -> Vec<String> {
-        let names = fs::read_dir(folder).unwrap();
+    fn names(dir: &Path) -> Vec<String> {
+        let names = fs::read_dir(dir).unwrap();
         let mut names: Vec<_> = names
             .map(|entry| entry.unwrap().file_name().into_string().unwrap())
             .collect();
@@ -358,47 +361,47 @@ mod rocks {
     }
 
     /// Two members, the second with another, older state of its own, and a checkpoint of the first.
-    struct Two {
+    struct Fixture {
         sending: TempDir,
         receiving: TempDir,
-        place: Place,
-        machine: Machine,
+        dirs: DbDirs,
+        machine: StateMachine,
         checkpoint: Checkpoint,
         old: Vec<(Family, Vec<u8>, Vec<u8>)>,
         new: Vec<(Family, Vec<u8>, Vec<u8>)>,
     }
 
-    impl Two {
+    impl Fixture {
         fn new() -> Self {
             let (sending, receiving) = (TempDir::new().unwrap(), TempDir::new().unwrap());
             let mut random = StdRng::seed_from_u64(seed());
             let mut history = History::new();
             history.grow(&mut random, 30);
-            let place = Place::open(receiving.path()).unwrap();
-            let engine = open(&place.current().unwrap());
-            let mut machine = Machine::open(engine.clone(), NOTHING_CACHED).unwrap();
-            history.feed(&mut machine);
+            let dirs = DbDirs::open(receiving.path()).unwrap();
+            let engine = open(&dirs.current().unwrap());
+            let mut machine = StateMachine::open(engine.clone(), NOTHING_CACHED).unwrap();
+            history.apply_to(&mut machine);
             machine.flush().unwrap();
             history.grow(&mut random, 50);
             let source = open(&sending.path().join("db"));
-            let mut first = Machine::open(source.clone(), NOTHING_CACHED).unwrap();
+            let mut first = StateMachine::open(source.clone(), NOTHING_CACHED).unwrap();
             // Flushed in between, so that there are several tables.
             first.apply(&history.entries[..40]).unwrap();
             first.flush().unwrap();
-            history.feed(&mut first);
+            history.apply_to(&mut first);
             Self {
                 checkpoint: source.checkpoint().unwrap(),
                 old: items(&*engine),
                 new: items(&*source),
                 sending,
                 receiving,
-                place,
+                dirs,
                 machine,
             }
         }
 
         fn begin(&self, manifest: Manifest) -> Receiver {
-            Receiver::begin(&self.place.fresh(), manifest, 0).unwrap()
+            Receiver::begin(&self.dirs.next_path(), manifest, 0).unwrap()
         }
 
         fn send(&self, receiver: &mut Receiver) {
@@ -406,51 +409,51 @@ mod rocks {
             send(&self.checkpoint, receiver, &mut random);
         }
 
-        /// Checks that a refused snapshot has changed nothing and left nothing.
+        /// Checks that a rejected snapshot has changed nothing and left nothing.
         fn check_old(&mut self) {
             assert!(items(&*self.machine.reader().engine()) == self.old);
             assert_eq!(names(self.receiving.path()), ["db"]);
             let next = self.machine.applied().unwrap().index + 1;
             let outcome = self.machine.apply(&[entry(next, vec![])]);
-            outcome.expect("the machine goes on");
+            outcome.expect("the state machine continues");
         }
     }
 
     #[test]
     fn a_dropped_checkpoint_deletes_its_files() {
-        let two = Two::new();
-        let kept = names(two.sending.path());
+        let fixture = Fixture::new();
+        let kept = names(fixture.sending.path());
         assert_eq!(kept.len(), 2, "{kept:?}");
         assert!(kept[0].starts_with("checkpoint-"), "{kept:?}");
-        drop(two.checkpoint);
-        assert_eq!(names(two.sending.path()), ["db"]);
+        drop(fixture.checkpoint);
+        assert_eq!(names(fixture.sending.path()), ["db"]);
     }
 
     #[test]
-    fn a_database_with_another_state_than_announced_is_refused() {
-        let mut two = Two::new();
-        let mut manifest = two.checkpoint.manifest().clone();
-        manifest.name = renamed(&manifest.name);
-        let mut receiver = two.begin(manifest);
-        two.send(&mut receiver);
-        let refused = receiver.finish().unwrap_err();
+    fn a_database_with_another_state_than_announced_is_rejected() {
+        let mut fixture = Fixture::new();
+        let mut manifest = fixture.checkpoint.manifest().clone();
+        manifest.meta = with_next_index(&manifest.meta);
+        let mut receiver = fixture.begin(manifest);
+        fixture.send(&mut receiver);
+        let rejected = receiver.finish().unwrap_err();
         assert!(
             matches!(
-                refused,
-                ReceiveError::OtherState {
+                rejected,
+                ReceiveError::StateMismatch {
                     expected: 81,
                     found: 80
                 }
             ),
-            "{refused}"
+            "{rejected}"
         );
-        two.check_old();
+        fixture.check_old();
     }
 
     #[test]
-    fn a_database_without_one_of_its_tables_is_refused() {
-        let mut two = Two::new();
-        let whole = two.checkpoint.manifest().clone();
+    fn a_database_without_one_of_its_tables_is_rejected() {
+        let mut fixture = Fixture::new();
+        let whole = fixture.checkpoint.manifest().clone();
         let table = whole
             .files
             .iter()
@@ -458,105 +461,114 @@ mod rocks {
         let table = table.unwrap();
         let mut manifest = whole.clone();
         manifest.files.remove(table);
-        let mut receiver = two.begin(manifest.clone());
+        let mut receiver = fixture.begin(manifest.clone());
         for (number, file) in manifest.files.iter().enumerate() {
             let at = whole.files.iter().position(|known| known.name == file.name);
             let mut bytes = vec![0; file.size as usize];
-            two.checkpoint.read(at.unwrap(), 0, &mut bytes).unwrap();
+            fixture.checkpoint.read(at.unwrap(), 0, &mut bytes).unwrap();
             receiver.write(number, 0, &bytes).unwrap();
             receiver.end_file(number, crc32c::crc32c(&bytes)).unwrap();
         }
-        let refused = receiver.finish().unwrap_err();
+        let rejected = receiver.finish().unwrap_err();
         assert!(
-            matches!(refused, ReceiveError::Store(StoreError::Corrupt { .. })),
-            "{refused}"
+            matches!(rejected, ReceiveError::Store(StoreError::Corrupt { .. })),
+            "{rejected}"
         );
-        two.check_old();
+        fixture.check_old();
     }
 
     #[test]
-    fn a_table_of_another_size_is_refused() {
-        let mut two = Two::new();
-        let mut manifest = two.checkpoint.manifest().clone();
+    fn a_table_of_another_size_is_rejected() {
+        let mut fixture = Fixture::new();
+        let mut manifest = fixture.checkpoint.manifest().clone();
         let table = manifest
             .files
             .iter()
             .position(|file| file.name.ends_with(".sst"));
         manifest.files[table.unwrap()].size += 1;
         let files = manifest.files.clone();
-        let mut receiver = two.begin(manifest);
+        let mut receiver = fixture.begin(manifest);
         for (number, file) in files.iter().enumerate() {
             let mut bytes = vec![0; file.size as usize];
-            two.checkpoint.read(number, 0, &mut bytes).unwrap();
+            fixture.checkpoint.read(number, 0, &mut bytes).unwrap();
             receiver.write(number, 0, &bytes).unwrap();
-            // More than was announced is refused at once.
+            // More bytes than announced are rejected immediately.
             let more = receiver.write(number, file.size, b"x");
             assert!(matches!(more, Err(ReceiveError::TooLong { .. })));
             receiver.end_file(number, crc32c::crc32c(&bytes)).unwrap();
         }
-        let refused = receiver.finish().unwrap_err();
-        assert!(matches!(refused, ReceiveError::Store(_)), "{refused}");
-        two.check_old();
+        let rejected = receiver.finish().unwrap_err();
+        assert!(matches!(rejected, ReceiveError::Store(_)), "{rejected}");
+        fixture.check_old();
     }
 
     #[test]
-    fn a_snapshot_that_is_not_complete_is_refused() {
-        let mut two = Two::new();
-        let mut receiver = two.begin(two.checkpoint.manifest().clone());
-        // Skip the empty files: RocksDB leaves an empty log that it is not to use.
-        while receiver.end_file(receiver.have().file, 0).is_ok() {}
-        let early = receiver.end_file(receiver.have().file, 0);
-        assert!(matches!(early, Err(ReceiveError::Order(_))));
-        let refused = receiver.finish().unwrap_err();
-        assert!(matches!(refused, ReceiveError::Incomplete(_)), "{refused}");
-        two.check_old();
+    fn a_snapshot_that_is_not_complete_is_rejected() {
+        let mut fixture = Fixture::new();
+        let mut receiver = fixture.begin(fixture.checkpoint.manifest().clone());
+        // Skip the empty files: RocksDB leaves an empty, unused WAL file.
+        while receiver.end_file(receiver.position().file, 0).is_ok() {}
+        let early = receiver.end_file(receiver.position().file, 0);
+        assert!(matches!(early, Err(ReceiveError::OutOfOrder(_))));
+        let rejected = receiver.finish().unwrap_err();
+        assert!(
+            matches!(rejected, ReceiveError::Incomplete(_)),
+            "{rejected}"
+        );
+        fixture.check_old();
     }
 
     #[test]
-    fn a_snapshot_that_does_not_fit_on_the_disk_is_refused_before_it_is_sent() {
-        let mut two = Two::new();
-        let manifest = two.checkpoint.manifest().clone();
-        let refused = Receiver::begin(&two.place.fresh(), manifest, u64::MAX / 2);
-        assert!(matches!(refused, Err(ReceiveError::NoRoom { .. })));
-        two.check_old();
+    fn a_snapshot_that_does_not_fit_on_the_disk_is_rejected_before_it_is_sent() {
+        let mut fixture = Fixture::new();
+        let manifest = fixture.checkpoint.manifest().clone();
+        let rejected = Receiver::begin(&fixture.dirs.next_path(), manifest, u64::MAX / 2);
+        assert!(matches!(
+            rejected,
+            Err(ReceiveError::InsufficientSpace { .. })
+        ));
+        fixture.check_old();
     }
 
     #[test]
-    fn a_database_at_the_wrong_entry_is_refused_and_the_old_state_stays() {
-        let mut two = Two::new();
-        let mut receiver = two.begin(two.checkpoint.manifest().clone());
-        two.send(&mut receiver);
+    fn a_database_at_the_wrong_entry_is_rejected_and_the_old_state_stays() {
+        let mut fixture = Fixture::new();
+        let mut receiver = fixture.begin(fixture.checkpoint.manifest().clone());
+        fixture.send(&mut receiver);
         let received = receiver.finish().unwrap();
-        let Arrived::Database(folder) = received.arrived() else {
-            panic!("another kind arrived");
+        let ReceivedState::Database(dir) = received.state() else {
+            panic!("unexpected kind of snapshot");
         };
-        let engine = open(folder);
-        let wrong = renamed(received.name()).applied;
-        let refused = two
-            .machine
-            .move_to(engine, wrong, || panic!("it is not to be put in force"));
-        assert!(matches!(refused, Err(StoreError::Corrupt { .. })));
+        let engine = open(dir);
+        let wrong = with_next_index(received.meta()).applied;
+        let rejected = fixture.machine.switch_engine(engine, wrong, || {
+            panic!("it must not become the current database")
+        });
+        assert!(matches!(rejected, Err(StoreError::Corrupt { .. })));
         drop(received);
-        two.check_old();
+        fixture.check_old();
     }
 
     #[test]
     fn the_old_database_stays_open_while_a_reader_uses_it() {
-        let mut two = Two::new();
-        let weak = Arc::downgrade(&two.machine.reader().engine());
-        let view = two.machine.reader().view();
-        let mut receiver = two.begin(two.checkpoint.manifest().clone());
-        two.send(&mut receiver);
+        let mut fixture = Fixture::new();
+        let weak = Arc::downgrade(&fixture.machine.reader().engine());
+        let view = fixture.machine.reader().view();
+        let mut receiver = fixture.begin(fixture.checkpoint.manifest().clone());
+        fixture.send(&mut receiver);
         let received = receiver.finish().unwrap();
-        install(&two.place, &mut two.machine, received).unwrap();
+        install(&fixture.dirs, &mut fixture.machine, received).unwrap();
         assert!(weak.upgrade().is_some());
-        let swapped = two.machine.reader().swap_engine();
-        assert!(items(&swapped) == two.new);
-        assert!(items(&*view.engine) == two.old);
+        let swapped = fixture.machine.reader().swap_engine();
+        assert!(items(&swapped) == fixture.new);
+        assert!(items(&*view.engine) == fixture.old);
         drop(view);
         assert!(weak.upgrade().is_none());
-        two.place.remove(&two.receiving.path().join("db")).unwrap();
-        assert!(items(&swapped) == two.new);
+        fixture
+            .dirs
+            .remove(&fixture.receiving.path().join("db"))
+            .unwrap();
+        assert!(items(&swapped) == fixture.new);
     }
 
     fn copy(from: &Path, to: &Path) {
@@ -572,7 +584,7 @@ mod rocks {
         }
     }
 
-    /// Copies of the folder, as a killed process would leave it at each step.
+    /// Copies of the directory, as a killed process would leave it at each step.
     struct Crashes {
         of: PathBuf,
         copies: TempDir,
@@ -591,18 +603,18 @@ mod rocks {
 
     #[test]
     fn a_crash_at_any_step_of_an_installation_leaves_the_old_state_or_the_new_one() {
-        let mut two = Two::new();
+        let mut fixture = Fixture::new();
         let mut crashes = Crashes {
-            of: two.receiving.path().to_owned(),
+            of: fixture.receiving.path().to_owned(),
             copies: TempDir::new().unwrap(),
             steps: Vec::new(),
         };
-        let mut receiver = two.begin(two.checkpoint.manifest().clone());
+        let mut receiver = fixture.begin(fixture.checkpoint.manifest().clone());
         crashes.at("begun");
-        let files = two.checkpoint.manifest().files.clone();
+        let files = fixture.checkpoint.manifest().files.clone();
         for (number, file) in files.iter().enumerate() {
             let mut bytes = vec![0; file.size as usize];
-            two.checkpoint.read(number, 0, &mut bytes).unwrap();
+            fixture.checkpoint.read(number, 0, &mut bytes).unwrap();
             let (first, second) = bytes.split_at(bytes.len() / 2);
             receiver.write(number, 0, first).unwrap();
             crashes.at("half a file");
@@ -612,55 +624,56 @@ mod rocks {
         crashes.at("all files");
         let mut received = receiver.finish().unwrap();
         crashes.at("finished");
-        let Arrived::Database(folder) = received.arrived() else {
-            panic!("another kind arrived");
+        let ReceivedState::Database(dir) = received.state() else {
+            panic!("unexpected kind of snapshot");
         };
-        let folder = folder.to_owned();
-        let engine = open(&folder);
+        let dir = dir.to_owned();
+        let engine = open(&dir);
         crashes.at("opened");
-        let applied = received.name().applied;
-        let (place, crashes) = (&two.place, &mut crashes);
+        let applied = received.meta().applied;
+        let (dirs, crashes) = (&fixture.dirs, &mut crashes);
         let mut new_from = 0;
-        two.machine
-            .move_to(engine, applied, || {
+        fixture
+            .machine
+            .switch_engine(engine, applied, || {
                 received.keep();
                 crashes.at("marked");
-                // What the switch does first.
-                let pointer = two.receiving.path().join("db.current.tmp");
+                // The first steps of `DbDirs::switch`.
+                let pointer = fixture.receiving.path().join("db.current.tmp");
                 fs::write(&pointer, "db-").unwrap();
                 crashes.at("half a pointer");
                 fs::write(&pointer, "db-1").unwrap();
-                crashes.at("a pointer not in force");
+                crashes.at("pointer not renamed yet");
                 new_from = crashes.steps.len();
-                place.switch(&folder).unwrap();
+                dirs.switch(&dir).unwrap();
                 crashes.at("switched");
                 Ok(())
             })
             .unwrap();
         crashes.at("installed");
         drop(received);
-        assert!(items(&*two.machine.reader().engine()) == two.new);
+        assert!(items(&*fixture.machine.reader().engine()) == fixture.new);
         let next = entry(applied.index + 1, vec![Op::Put(put("z", "1"))]);
-        two.machine.apply(&[next]).unwrap();
-        crashes.at("gone on");
+        fixture.machine.apply(&[next]).unwrap();
+        crashes.at("applied more");
 
         for (number, step) in crashes.steps.iter().enumerate() {
-            let folder = crashes.copies.path().join(number.to_string());
-            let place = Place::open(&folder).unwrap();
-            let engine = open(&place.current().unwrap());
+            let dir = crashes.copies.path().join(number.to_string());
+            let dirs = DbDirs::open(&dir).unwrap();
+            let engine = open(&dirs.current().unwrap());
             let is_new = number >= new_from;
-            let expected = if is_new { &two.new } else { &two.old };
+            let expected = if is_new { &fixture.new } else { &fixture.old };
             assert!(items(&*engine) == *expected, "{step}");
-            let mark = snapshot::installed(&*engine).unwrap();
+            let mark = meta::installed(&*engine).unwrap();
             assert_eq!(mark, is_new.then_some(applied), "{step}");
-            let left = names(&folder);
+            let left = names(&dir);
             let expected: &[&str] = if is_new {
                 &["db-1", "db.current"]
             } else {
                 &["db"]
             };
             assert_eq!(left, expected, "{step}");
-            let machine = Machine::open(engine, Options::default()).unwrap();
+            let machine = StateMachine::open(engine, Options::default()).unwrap();
             assert_eq!(machine.applied() == Some(applied), is_new, "{step}");
         }
     }

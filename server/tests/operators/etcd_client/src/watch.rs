@@ -1,4 +1,4 @@
-//! Watches: many on one stream, from now and from the past, filters, previous values, progress, cancellation, compaction.
+//! Watches: multiplexing, start revisions, filters, previous values, progress, cancellation and compaction.
 
 use std::time::Duration;
 
@@ -7,11 +7,11 @@ use etcd_client::{
     Client, Event, EventType, WatchFilterType, WatchOptions, WatchResponse, WatchStream,
 };
 
-/// How long an answer may take.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// How long to wait for a response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
 async fn next(stream: &mut WatchStream) -> Result<WatchResponse> {
-    let next = tokio::time::timeout(PATIENCE, stream.message()).await;
+    let next = tokio::time::timeout(RESPONSE_TIMEOUT, stream.message()).await;
     next.context("no response")??.context("the stream ended")
 }
 
@@ -23,23 +23,23 @@ async fn create(stream: &mut WatchStream, key: &str, options: WatchOptions) -> R
     Ok(created.watch_id())
 }
 
-/// The next `count` events of a watcher, in short.
-async fn told(stream: &mut WatchStream, watch_id: i64, count: usize) -> Result<Vec<String>> {
-    let mut told = Vec::new();
-    while told.len() < count {
+/// Returns summaries of a watcher's next `count` events.
+async fn next_events(stream: &mut WatchStream, watch_id: i64, count: usize) -> Result<Vec<String>> {
+    let mut events = Vec::new();
+    while events.len() < count {
         let response = next(stream).await?;
         ensure!(
             response.watch_id() == watch_id,
             "{response:?} is not for {watch_id}"
         );
         for event in response.events() {
-            told.push(short(event)?);
+            events.push(summarize(event)?);
         }
     }
-    Ok(told)
+    Ok(events)
 }
 
-fn short(event: &Event) -> Result<String> {
+fn summarize(event: &Event) -> Result<String> {
     let kv = event.kv().context("an event without a key")?;
     let was = match event.prev_kv() {
         Some(previous) => format!(", was {}", previous.value_str()?),
@@ -51,12 +51,12 @@ fn short(event: &Event) -> Result<String> {
     })
 }
 
-pub(crate) async fn work(mut client: Client) -> Result<()> {
+pub(crate) async fn run(mut client: Client) -> Result<()> {
     let first = client.put("w/a", "1", None).await?;
     let first = first.header().context("no header")?.revision();
     client.put("w/b", "2", None).await?;
 
-    // From the past, with previous values; the server chooses the watcher's id.
+    // Start in the past, with previous values. The server assigns the watch ID.
     let options = WatchOptions::new()
         .with_prefix()
         .with_prev_key()
@@ -64,12 +64,12 @@ pub(crate) async fn work(mut client: Client) -> Result<()> {
     let mut stream = client.watch("w/", Some(options)).await?;
     let created = next(&mut stream).await?;
     ensure!(created.created() && created.watch_id() == 0, "{created:?}");
-    ensure!(told(&mut stream, 0, 2).await? == ["w/a=1", "w/b=2"]);
+    ensure!(next_events(&mut stream, 0, 2).await? == ["w/a=1", "w/b=2"]);
     client.put("w/a", "3", None).await?;
     client.delete("w/b", None).await?;
-    ensure!(told(&mut stream, 0, 2).await? == ["w/a=3, was 1", "w/b gone, was 2"]);
+    ensure!(next_events(&mut stream, 0, 2).await? == ["w/a=3, was 1", "w/b gone, was 2"]);
 
-    // A second watcher with its own id and a filter, and a third one for one key.
+    // A second watcher with an explicit ID and a filter, and a third for a single key.
     let deletes = WatchOptions::new()
         .with_all_keys()
         .with_watch_id(7)
@@ -77,32 +77,32 @@ pub(crate) async fn work(mut client: Client) -> Result<()> {
     ensure!(create(&mut stream, "", deletes).await? == 7);
     ensure!(create(&mut stream, "x", WatchOptions::new()).await? == 1);
     client.put("x", "4", None).await?;
-    ensure!(told(&mut stream, 1, 1).await? == ["x=4"]);
+    ensure!(next_events(&mut stream, 1, 1).await? == ["x=4"]);
     client.delete("x", None).await?;
     let mut both = Vec::new();
     for _ in 0..2 {
         let response = next(&mut stream).await?;
-        ensure!(response.events().len() == 1 && short(&response.events()[0])? == "x gone");
+        ensure!(response.events().len() == 1 && summarize(&response.events()[0])? == "x gone");
         both.push(response.watch_id());
     }
     both.sort_unstable();
     ensure!(both == [1, 7]);
 
-    // A watcher that is refused does not harm the stream.
+    // A rejected watcher does not affect the stream.
     let twice = WatchOptions::new().with_watch_id(7);
     stream.watch("x", Some(twice)).await?;
-    let refused = next(&mut stream).await?;
+    let rejected = next(&mut stream).await?;
     let reason = "mvcc: duplicate watch ID provided on the WatchStream";
-    ensure!(refused.created() && refused.canceled() && refused.watch_id() == -1);
-    ensure!(refused.cancel_reason() == reason, "{refused:?}");
+    ensure!(rejected.created() && rejected.canceled() && rejected.watch_id() == -1);
+    ensure!(rejected.cancel_reason() == reason, "{rejected:?}");
 
-    // Progress has the store's revision, and is for all watchers together.
-    let newest = client.put("elsewhere", "5", None).await?;
-    let newest = newest.header().context("no header")?.revision();
+    // A progress notification has the store's revision and covers all watchers.
+    let latest = client.put("elsewhere", "5", None).await?;
+    let latest = latest.header().context("no header")?.revision();
     stream.request_progress().await?;
     let progress = next(&mut stream).await?;
     ensure!(progress.watch_id() == -1 && progress.events().is_empty());
-    ensure!(progress.header().context("no header")?.revision() == newest);
+    ensure!(progress.header().context("no header")?.revision() == latest);
 
     stream.cancel(0).await?;
     let canceled = next(&mut stream).await?;
@@ -113,11 +113,11 @@ pub(crate) async fn work(mut client: Client) -> Result<()> {
     client.put("w/a", "6", None).await?;
     client.put("x", "7", None).await?;
     ensure!(
-        told(&mut stream, 1, 1).await? == ["x=7"],
-        "nothing of what was canceled"
+        next_events(&mut stream, 1, 1).await? == ["x=7"],
+        "a canceled watcher gets no events"
     );
 
-    client.compact(newest, None).await?;
+    client.compact(latest, None).await?;
     create(
         &mut stream,
         "w/a",
@@ -125,7 +125,7 @@ pub(crate) async fn work(mut client: Client) -> Result<()> {
     )
     .await?;
     let ended = next(&mut stream).await?;
-    if !ended.canceled() || ended.compact_revision() != newest {
+    if !ended.canceled() || ended.compact_revision() != latest {
         bail!("{ended:?}");
     }
     Ok(())

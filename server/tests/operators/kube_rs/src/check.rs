@@ -1,4 +1,4 @@
-//! Checks: each prints what held, or complains.
+//! Assertions that print a line on success and return an error on failure.
 
 use std::fmt::Debug;
 use std::time::{Duration, Instant};
@@ -6,80 +6,83 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 use kube::core::Status;
 
-/// How long to wait for something that must happen.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+/// How long to wait for an expected condition.
+pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
-pub(crate) fn holds(what: &str, statement: bool) -> Result<()> {
-    if !statement {
-        bail!("this does not hold: {what}");
+pub(crate) fn ensure_true(description: &str, condition: bool) -> Result<()> {
+    if !condition {
+        bail!("check failed: {description}");
     }
-    println!("  ok: {what}");
+    println!("  ok: {description}");
     Ok(())
 }
 
-pub(crate) fn equal<Found: PartialEq<Expected> + Debug, Expected: Debug>(
-    what: &str,
+pub(crate) fn ensure_equal<Found: PartialEq<Expected> + Debug, Expected: Debug>(
+    description: &str,
     found: Found,
     expected: Expected,
 ) -> Result<()> {
     if found != expected {
-        bail!("{what}: {found:?}, should be {expected:?}");
+        bail!("{description}: {found:?}, should be {expected:?}");
     }
-    println!("  ok: {what}");
+    println!("  ok: {description}");
     Ok(())
 }
 
-/// Complains unless a call was answered by a Status with that code and reason; gives the Status.
-pub(crate) fn refused<T: Debug>(
-    what: &str,
+/// Checks that a call failed with the given status code and reason, and returns the Status.
+pub(crate) fn ensure_rejected<T: Debug>(
+    description: &str,
     outcome: kube::Result<T>,
     code: u16,
     reason: &str,
 ) -> Result<Status> {
     match outcome {
-        Ok(done) => bail!("{what}: was done ({done:?}), should be refused with {code} {reason}"),
+        Ok(value) => bail!("{description}: succeeded ({value:?}), expected {code} {reason}"),
         Err(kube::Error::Api(status)) => {
             if (status.code, &*status.reason) != (code, reason) {
-                bail!("{what}: refused with {status:?}, should be with {code} {reason}");
+                bail!("{description}: failed with {status:?}, expected {code} {reason}");
             }
-            println!("  ok: {what} is refused with {code} {reason}");
+            println!("  ok: {description} is rejected with {code} {reason}");
             Ok(*status)
         }
-        Err(other) => bail!("{what}: {other:?}, should be refused with {code} {reason}"),
+        Err(other) => bail!("{description}: {other:?}, expected {code} {reason}"),
     }
 }
 
-/// Waits until `find` finds something, and returns it.
+/// Polls `find` until it returns a value.
 pub(crate) async fn eventually<T>(
-    what: &str,
+    description: &str,
     mut find: impl AsyncFnMut() -> Result<Option<T>>,
 ) -> Result<T> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     while Instant::now() < deadline {
         if let Some(found) = find().await? {
-            println!("  ok: {what}");
+            println!("  ok: {description}");
             return Ok(found);
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    bail!("did not come true in {PATIENCE:?}: {what}")
+    bail!("timed out after {WAIT_TIMEOUT:?}: {description}")
 }
 
-/// Waits until a statement is true.
-pub(crate) async fn becomes(
-    what: &str,
-    mut statement: impl AsyncFnMut() -> Result<bool>,
+/// Waits until a condition is true.
+pub(crate) async fn wait_until(
+    description: &str,
+    mut condition: impl AsyncFnMut() -> Result<bool>,
 ) -> Result<()> {
-    eventually(what, async || Ok(statement().await?.then_some(()))).await
+    eventually(description, async || Ok(condition().await?.then_some(()))).await
 }
 
-/// Waits for the result of a future.
-pub(crate) async fn in_time<T>(what: &str, future: impl Future<Output = T>) -> Result<T> {
-    match tokio::time::timeout(PATIENCE, future).await {
+/// Awaits a future with a timeout.
+pub(crate) async fn with_timeout<T>(
+    description: &str,
+    future: impl Future<Output = T>,
+) -> Result<T> {
+    match tokio::time::timeout(WAIT_TIMEOUT, future).await {
         Ok(result) => {
-            println!("  ok: {what}");
+            println!("  ok: {description}");
             Ok(result)
         }
-        Err(_) => bail!("did not come in {PATIENCE:?}: {what}"),
+        Err(_) => bail!("timed out after {WAIT_TIMEOUT:?}: {description}"),
     }
 }

@@ -1,4 +1,4 @@
-//! A kind that is defined in Rust, and its controller: for each shelf it makes a ConfigMap with the list of books.
+//! A custom resource defined in Rust, and its controller, which writes a ConfigMap with the books of each shelf.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,10 +16,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::check::{becomes, equal, in_time, refused};
+use crate::check::{ensure_equal, ensure_rejected, wait_until, with_timeout};
 use crate::session::{Session, config_map, pairs};
 
-/// What somebody wants of a shelf.
+/// The desired state of a shelf.
 #[derive(CustomResource, Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[kube(
     group = "books.example.com",
@@ -57,7 +57,7 @@ pub(crate) enum Room {
     Attic,
 }
 
-/// What the controller has done.
+/// The observed state of a shelf.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct ShelfStatus {
     copies: i32,
@@ -65,8 +65,8 @@ pub(crate) struct ShelfStatus {
 }
 
 async fn reconcile(shelf: Arc<Shelf>, client: Arc<Client>) -> kube::Result<Action> {
-    let (name, space) = (shelf.name_any(), shelf.namespace().unwrap_or_default());
-    let maps: Api<ConfigMap> = Api::namespaced(Client::clone(&client), &space);
+    let (name, namespace) = (shelf.name_any(), shelf.namespace().unwrap_or_default());
+    let maps: Api<ConfigMap> = Api::namespaced(Client::clone(&client), &namespace);
     let books = shelf.spec.books.join(", ");
     let mut list = config_map(&name, &[], &[("books", &books)]);
     list.metadata.owner_references = shelf.controller_owner_ref(&()).map(|owner| vec![owner]);
@@ -80,7 +80,7 @@ async fn reconcile(shelf: Arc<Shelf>, client: Arc<Client>) -> kube::Result<Actio
         generation: shelf.metadata.generation.unwrap_or_default(),
     };
     if shelf.status.as_ref() != Some(&status) {
-        let shelves: Api<Shelf> = Api::namespaced(Client::clone(&client), &space);
+        let shelves: Api<Shelf> = Api::namespaced(Client::clone(&client), &namespace);
         let patch = Patch::Merge(json!({ "status": status }));
         shelves
             .patch_status(&name, &PatchParams::default(), &patch)
@@ -89,43 +89,41 @@ async fn reconcile(shelf: Arc<Shelf>, client: Arc<Client>) -> kube::Result<Actio
     Ok(Action::await_change())
 }
 
-fn after_trouble(_: Arc<Shelf>, error: &kube::Error, _: Arc<Client>) -> Action {
-    println!("  trouble, to be tried again: {error}");
+fn error_policy(_: Arc<Shelf>, error: &kube::Error, _: Arc<Client>) -> Action {
+    println!("  reconcile failed, retrying: {error}");
     Action::requeue(Duration::from_millis(100))
 }
 
 pub(crate) async fn custom(session: &Session) -> Result<()> {
-    let definitions: Api<CustomResourceDefinition> = Api::all(session.client.clone());
-    let made = definitions
-        .create(&PostParams::default(), &Shelf::crd())
-        .await?;
+    let crds: Api<CustomResourceDefinition> = Api::all(session.client.clone());
+    let created = crds.create(&PostParams::default(), &Shelf::crd()).await?;
     let established = conditions::is_crd_established();
-    let established = await_condition(definitions.clone(), Shelf::crd_name(), established);
-    in_time("the kind is established", established).await??;
+    let established = await_condition(crds.clone(), Shelf::crd_name(), established);
+    with_timeout("the CRD is established", established).await??;
 
     let shelves = session.api::<Shelf>();
     let run = Controller::new(shelves.clone(), watcher::Config::default())
         .owns(session.maps(), watcher::Config::default())
-        .run(reconcile, after_trouble, Arc::new(session.client.clone()))
+        .run(reconcile, error_policy, Arc::new(session.client.clone()))
         .for_each(|_| async {});
     let run = tokio::spawn(run);
-    shelved(session, &shelves).await?;
-    changed(session, &shelves).await?;
+    check_schema(session, &shelves).await?;
+    check_reconciliation(session, &shelves).await?;
 
     shelves.delete("one", &DeleteParams::default()).await?;
-    becomes("the list of a deleted shelf goes, too", async || {
-        Ok(session.maps().get_opt("one").await?.is_none())
-    })
+    wait_until(
+        "the list of a deleted shelf is garbage collected",
+        async || Ok(session.maps().get_opt("one").await?.is_none()),
+    )
     .await?;
     run.abort();
-    let uid = made.uid().context("no uid")?;
-    definitions
-        .delete(Shelf::crd_name(), &DeleteParams::default())
+    let uid = created.uid().context("no uid")?;
+    crds.delete(Shelf::crd_name(), &DeleteParams::default())
         .await?;
-    let gone = await_condition(definitions, Shelf::crd_name(), conditions::is_deleted(&uid));
-    in_time("the definition is gone", gone).await??;
-    becomes(
-        "its objects are gone, and the kind is not served",
+    let gone = await_condition(crds, Shelf::crd_name(), conditions::is_deleted(&uid));
+    with_timeout("the CRD is deleted", gone).await??;
+    wait_until(
+        "its objects are gone, and the resource is not served",
         async || {
             let listed = shelves.list(&ListParams::default()).await;
             Ok(matches!(listed, Err(kube::Error::Api(status)) if status.code == 404))
@@ -134,9 +132,9 @@ pub(crate) async fn custom(session: &Session) -> Result<()> {
     .await
 }
 
-/// Waits until the controller has done what the present spec of a shelf asks for.
-async fn is_done(shelves: &Api<Shelf>, name: &str) -> Result<()> {
-    becomes(&format!("shelf {name} is looked after"), async || {
+/// Waits until the controller has reconciled the current generation of a shelf.
+async fn wait_until_reconciled(shelves: &Api<Shelf>, name: &str) -> Result<()> {
+    wait_until(&format!("shelf {name} is reconciled"), async || {
         let shelf = shelves.get(name).await?;
         let seen = shelf.status.map(|status| status.generation);
         Ok(seen == shelf.metadata.generation)
@@ -144,18 +142,18 @@ async fn is_done(shelves: &Api<Shelf>, name: &str) -> Result<()> {
     .await
 }
 
-/// Shelves get defaults, and must be as their schema says.
-async fn shelved(session: &Session, shelves: &Api<Shelf>) -> Result<()> {
+/// Checks defaulting and schema validation.
+async fn check_schema(session: &Session, shelves: &Api<Shelf>) -> Result<()> {
     let resource = Shelf::api_resource();
     let untyped: Api<DynamicObject> =
-        Api::namespaced_with(session.client.clone(), &session.space, &resource);
+        Api::namespaced_with(session.client.clone(), &session.namespace, &resource);
     let shelf =
         |name: &str, spec| DynamicObject::new(name, &resource).data(json!({ "spec": spec }));
     let one = shelf("one", json!({"books": ["Emma", "Ulysses"]}));
     untyped.create(&PostParams::default(), &one).await?;
     let spec = shelves.get("one").await?.spec;
-    equal("copies by default", spec.copies, 1)?;
-    equal("room by default", spec.room, Room::Cellar)?;
+    ensure_equal("copies by default", spec.copies, 1)?;
+    ensure_equal("room by default", spec.room, Room::Cellar)?;
     let two = ShelfSpec {
         books: Vec::new(),
         copies: 2,
@@ -164,7 +162,7 @@ async fn shelved(session: &Session, shelves: &Api<Shelf>) -> Result<()> {
     shelves
         .create(&PostParams::default(), &Shelf::new("two", two))
         .await?;
-    for (what, spec) in [
+    for (description, spec) in [
         ("a shelf without books", json!({})),
         ("too many books", json!({"books": ["a", "b", "c", "d"]})),
         ("too many copies", json!({"books": [], "copies": 10})),
@@ -173,26 +171,26 @@ async fn shelved(session: &Session, shelves: &Api<Shelf>) -> Result<()> {
         let outcome = untyped
             .create(&PostParams::default(), &shelf("bad", spec))
             .await;
-        refused(what, outcome, 422, "Invalid")?;
+        ensure_rejected(description, outcome, 422, "Invalid")?;
     }
     let attic = ListParams::default().fields("spec.room=Attic");
     let attic = shelves.list(&attic).await?.items;
     let names: Vec<String> = attic.iter().map(ResourceExt::name_any).collect();
-    equal("shelves in the attic", names, ["two"])
+    ensure_equal("shelves in the attic", names, ["two"])
 }
 
-/// The controller follows changes of the spec, and puts its own things right.
-async fn changed(session: &Session, shelves: &Api<Shelf>) -> Result<()> {
-    is_done(shelves, "one").await?;
-    is_done(shelves, "two").await?;
+/// Checks that the controller follows spec changes and repairs the objects it owns.
+async fn check_reconciliation(session: &Session, shelves: &Api<Shelf>) -> Result<()> {
+    wait_until_reconciled(shelves, "one").await?;
+    wait_until_reconciled(shelves, "two").await?;
     let list = session.maps().get("one").await?;
     let owner = shelves.get("one").await?.controller_owner_ref(&());
-    equal(
-        "what the list says",
+    ensure_equal(
+        "the data of the list",
         list.data.clone(),
         pairs(&[("books", "Emma, Ulysses")]),
     )?;
-    equal(
+    ensure_equal(
         "its owner",
         list.owner_references(),
         [owner.context("no owner")?],
@@ -201,7 +199,7 @@ async fn changed(session: &Session, shelves: &Api<Shelf>) -> Result<()> {
         .maps()
         .delete("one", &DeleteParams::default())
         .await?;
-    becomes("a deleted list comes again", async || {
+    wait_until("a deleted list is recreated", async || {
         Ok(session.maps().get_opt("one").await?.is_some())
     })
     .await?;
@@ -209,11 +207,11 @@ async fn changed(session: &Session, shelves: &Api<Shelf>) -> Result<()> {
     shelves
         .patch_scale("one", &PatchParams::default(), &more)
         .await?;
-    is_done(shelves, "one").await?;
+    wait_until_reconciled(shelves, "one").await?;
     let scale = shelves.get_scale("one").await?;
     let counts = (
         scale.spec.and_then(|spec| spec.replicas),
         scale.status.map(|status| status.replicas),
     );
-    equal("copies after scaling", counts, (Some(5), Some(5)))
+    ensure_equal("copies after scaling", counts, (Some(5), Some(5)))
 }

@@ -1,7 +1,7 @@
-//! Does the work of an operator with the crate `kube`: `kube-rs-check [WORK]`. Without WORK, it does all works.
+//! Exercises the server as an operator would, with the `kube` crate: `kube-rs-check [TASK]`. Runs all tasks by default.
 //!
-//! The environment variable KUBECONFIG is a path. The program prints a line for each check that held, and exits with 0
-//! if all did. Otherwise it explains what was not as expected.
+//! `KUBECONFIG` must be set to a path. The program prints a line for each check that passes, and exits with 0 if all
+//! do. Otherwise it describes the failure.
 
 mod check;
 mod controller;
@@ -15,7 +15,7 @@ mod watches;
 use anyhow::{Context, Result, bail};
 use session::Session;
 
-const WORKS: [&str; 9] = [
+const TASKS: [&str; 9] = [
     "objects",
     "patches",
     "conflicts",
@@ -29,19 +29,19 @@ const WORKS: [&str; 9] = [
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
-    let asked: Vec<String> = std::env::args().skip(1).collect();
-    let mut works: Vec<&str> = asked.iter().map(String::as_str).collect();
-    if works.is_empty() {
-        works.extend(WORKS);
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let mut tasks: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    if tasks.is_empty() {
+        tasks.extend(TASKS);
     }
-    for name in works {
+    for name in tasks {
         println!("{name}");
-        work(name).await.with_context(|| name.to_owned())?;
+        run_task(name).await.with_context(|| name.to_owned())?;
     }
     Ok(())
 }
 
-async fn work(name: &str) -> Result<()> {
+async fn run_task(name: &str) -> Result<()> {
     match name {
         "objects" => objects::objects(&Session::start(name).await?).await,
         "patches" => objects::patches(&Session::start(name).await?).await,
@@ -52,6 +52,6 @@ async fn work(name: &str) -> Result<()> {
         "cut" => watches::cut().await,
         "controller" => controller::controller().await,
         "custom" => custom::custom(&Session::start(name).await?).await,
-        other => bail!("there is no work {other}; there are {WORKS:?}"),
+        other => bail!("unknown task {other}; expected one of {TASKS:?}"),
     }
 }

@@ -1,4 +1,4 @@
-//! Single objects and lists of them.
+//! CRUD, patches, conflicts and pagination.
 
 use anyhow::{Context, Result, anyhow, bail};
 use k8s_openapi::api::apps::v1::Deployment;
@@ -10,7 +10,7 @@ use kube::core::PartialObjectMeta;
 use kube::{Resource, ResourceExt};
 use serde_json::json;
 
-use crate::check::{becomes, equal, holds, refused};
+use crate::check::{ensure_equal, ensure_rejected, ensure_true, wait_until};
 use crate::controller::deployment;
 use crate::session::{Session, config_map, pairs};
 
@@ -18,61 +18,67 @@ use crate::session::{Session, config_map, pairs};
 pub(crate) async fn objects(session: &Session) -> Result<()> {
     let (maps, post) = (session.maps(), PostParams::default());
     let one = config_map("one", &[("app", "x")], &[("a", "1")]);
-    let made = maps.create(&post, &one).await?;
-    holds(
+    let created = maps.create(&post, &one).await?;
+    ensure_true(
         "a new object has uid, resourceVersion, creationTimestamp",
-        made.uid().is_some()
-            && made.resource_version().is_some()
-            && made.creation_timestamp().is_some(),
+        created.uid().is_some()
+            && created.resource_version().is_some()
+            && created.creation_timestamp().is_some(),
     )?;
-    equal(
-        "it is read as it was answered",
+    ensure_equal(
+        "a get returns the create response",
         maps.get("one").await?,
-        made.clone(),
+        created.clone(),
     )?;
-    let status = refused(
+    let status = ensure_rejected(
         "the same name again",
         maps.create(&post, &one).await,
         409,
         "AlreadyExists",
     )?;
-    equal(
+    ensure_equal(
         "the message",
         &*status.message,
         "configmaps \"one\" already exists",
     )?;
-    refused(
+    ensure_rejected(
         "a bad name",
         maps.create(&post, &config_map("No", &[], &[])).await,
         422,
         "Invalid",
     )?;
-    refused("what is not there", maps.get("two").await, 404, "NotFound")?;
-    equal("what may not be there", maps.get_opt("two").await?, None)?;
+    ensure_rejected("a missing object", maps.get("two").await, 404, "NotFound")?;
+    ensure_equal(
+        "get_opt of a missing object",
+        maps.get_opt("two").await?,
+        None,
+    )?;
     let elsewhere: Api<ConfigMap> = Api::namespaced(session.client.clone(), "nowhere");
-    refused(
-        "a namespace that is not there",
+    ensure_rejected(
+        "a missing namespace",
         elsewhere.create(&post, &one).await,
         404,
         "NotFound",
     )?;
 
-    let mut changed = made.clone();
+    let mut changed = created.clone();
     changed.data = pairs(&[("a", "2")]);
     let replaced = maps.replace("one", &post, &changed).await?;
-    holds(
-        "what is replaced has another resourceVersion and the same uid",
-        replaced.resource_version() != made.resource_version() && replaced.uid() == made.uid(),
+    ensure_true(
+        "a replaced object has a new resourceVersion and the same uid",
+        replaced.resource_version() != created.resource_version()
+            && replaced.uid() == created.uid(),
     )?;
     let meta: PartialObjectMeta<ConfigMap> = maps.get_metadata("one").await?;
-    equal("metadata alone", meta.metadata, replaced.metadata.clone())?;
-    let tried = PostParams {
+    ensure_equal("metadata alone", meta.metadata, replaced.metadata.clone())?;
+    let dry_run_params = PostParams {
         dry_run: true,
         ..PostParams::default()
     };
-    maps.create(&tried, &config_map("tried", &[], &[])).await?;
-    equal(
-        "what was only tried is not there",
+    maps.create(&dry_run_params, &config_map("tried", &[], &[]))
+        .await?;
+    ensure_equal(
+        "a dry run creates nothing",
         maps.get_opt("tried").await?,
         None,
     )?;
@@ -81,7 +87,7 @@ pub(crate) async fn objects(session: &Session) -> Result<()> {
         uid: Some("other".to_owned()),
         resource_version: None,
     });
-    refused(
+    ensure_rejected(
         "delete another uid",
         maps.delete("one", &other).await,
         409,
@@ -90,9 +96,9 @@ pub(crate) async fn objects(session: &Session) -> Result<()> {
     let deleted = maps.delete("one", &DeleteParams::default()).await?;
     let status = deleted.right().context("no Status for a deletion")?;
     let uid = status.details.map(|details| details.uid);
-    equal("the uid in the answer to a deletion", uid, made.uid())?;
-    refused("what is deleted", maps.get("one").await, 404, "NotFound")?;
-    refused(
+    ensure_equal("the uid in the delete response", uid, created.uid())?;
+    ensure_rejected("a deleted object", maps.get("one").await, 404, "NotFound")?;
+    ensure_rejected(
         "delete it again",
         maps.delete("one", &DeleteParams::default()).await,
         404,
@@ -106,17 +112,17 @@ pub(crate) async fn objects(session: &Session) -> Result<()> {
     let many = ListParams::default().labels("many=yes");
     maps.delete_collection(&DeleteParams::default(), &many)
         .await?;
-    equal(
+    ensure_equal(
         "a collection is deleted",
         maps.list(&many).await?.items.len(),
         0,
     )?;
-    let spaces: Api<k8s_openapi::api::core::v1::Namespace> = Api::all(session.client.clone());
-    spaces
-        .delete(&session.space, &DeleteParams::default())
+    let namespaces: Api<k8s_openapi::api::core::v1::Namespace> = Api::all(session.client.clone());
+    namespaces
+        .delete(&session.namespace, &DeleteParams::default())
         .await?;
-    becomes("a deleted namespace goes", async || {
-        Ok(spaces.get_opt(&session.space).await?.is_none())
+    wait_until("a deleted namespace disappears", async || {
+        Ok(namespaces.get_opt(&session.namespace).await?.is_none())
     })
     .await
 }
@@ -124,25 +130,25 @@ pub(crate) async fn objects(session: &Session) -> Result<()> {
 /// Merge, JSON and strategic merge patch, status and scale.
 pub(crate) async fn patches(session: &Session) -> Result<()> {
     let (maps, params) = (session.maps(), PatchParams::default());
-    let made = config_map("one", &[], &[("a", "1"), ("b", "2")]);
-    maps.create(&PostParams::default(), &made).await?;
+    let created = config_map("one", &[], &[("a", "1"), ("b", "2")]);
+    maps.create(&PostParams::default(), &created).await?;
     let merge = Patch::Merge(
         json!({"data": {"a": null, "c": "3"}, "metadata": {"annotations": {"k": "v"}}}),
     );
     let merged = maps.patch("one", &params, &merge).await?;
-    equal(
+    ensure_equal(
         "data after a merge patch",
         &merged.data,
         &pairs(&[("b", "2"), ("c", "3")]),
     )?;
     let again = maps.patch("one", &params, &merge).await?;
-    equal(
+    ensure_equal(
         "a patch that changes nothing writes nothing",
         again.resource_version(),
         merged.resource_version(),
     )?;
     let stale = Patch::Merge(json!({"metadata": {"resourceVersion": "1"}, "data": {"d": "4"}}));
-    refused(
+    ensure_rejected(
         "a patch of another resourceVersion",
         maps.patch("one", &params, &stale).await,
         409,
@@ -150,18 +156,18 @@ pub(crate) async fn patches(session: &Session) -> Result<()> {
     )?;
     let strict = PatchParams::default().validation_strict();
     let unknown = Patch::Merge(json!({"dat": {}}));
-    let status = refused(
+    let status = ensure_rejected(
         "an unknown field",
         maps.patch("one", &strict, &unknown).await,
         422,
         "Invalid",
     )?;
-    holds(
+    ensure_true(
         "its message names the field",
         status.message.contains("unknown field \"dat\""),
     )?;
-    refused(
-        "a patch of what is not there",
+    ensure_rejected(
+        "a patch of a missing object",
         maps.patch("two", &params, &merge).await,
         404,
         "NotFound",
@@ -169,12 +175,12 @@ pub(crate) async fn patches(session: &Session) -> Result<()> {
     let steps = json!([{"op": "test", "path": "/data/b", "value": "2"}, {"op": "remove", "path": "/data/b"}]);
     let steps: Patch<()> = Patch::Json(serde_json::from_value(steps)?);
     let stepped = maps.patch("one", &params, &steps).await?;
-    equal(
+    ensure_equal(
         "data after a JSON patch",
         &stepped.data,
         &pairs(&[("c", "3")]),
     )?;
-    refused(
+    ensure_rejected(
         "a JSON patch whose test fails",
         maps.patch("one", &params, &steps).await,
         422,
@@ -187,8 +193,8 @@ pub(crate) async fn patches(session: &Session) -> Result<()> {
             &Patch::Merge(json!({"metadata": {"labels": {"l": "1"}}})),
         )
         .await?;
-    equal(
-        "a patch that is answered with metadata",
+    ensure_equal(
+        "a patch with a metadata-only response",
         meta.metadata.labels,
         pairs(&[("l", "1")]),
     )?;
@@ -201,19 +207,19 @@ pub(crate) async fn patches(session: &Session) -> Result<()> {
     let web = deployments
         .patch("web", &params, &Patch::Strategic(image))
         .await?;
-    equal(
+    ensure_equal(
         "a change of spec is a new generation",
         web.metadata.generation,
         Some(2),
     )?;
     let containers = web.spec.template.spec.context("no template")?.containers;
-    equal(
+    ensure_equal(
         "the image after a strategic merge patch",
         containers[0].image.as_deref(),
         Some("main:2"),
     )?;
-    equal(
-        "what else the container has",
+    ensure_equal(
+        "other container fields are kept",
         containers[0].image_pull_policy.as_deref(),
         Some("IfNotPresent"),
     )?;
@@ -226,14 +232,14 @@ pub(crate) async fn patches(session: &Session) -> Result<()> {
         web.spec.replicas,
         web.status.and_then(|status| status.replicas),
     );
-    equal(
+    ensure_equal(
         "a patch of the status leaves the spec",
         replicas,
         (Some(2), Some(2)),
     )?;
     let scale = deployments.get_scale("web").await?;
     let selector = scale.status.and_then(|status| status.selector);
-    equal(
+    ensure_equal(
         "the selector of a scale",
         selector.as_deref(),
         Some("app=web"),
@@ -245,31 +251,31 @@ pub(crate) async fn patches(session: &Session) -> Result<()> {
             &Patch::Merge(json!({"spec": {"replicas": 5}})),
         )
         .await?;
-    equal(
+    ensure_equal(
         "replicas of the scale",
         scaled.spec.and_then(|spec| spec.replicas),
         Some(5),
     )?;
     let web = deployments.get("web").await?;
-    equal("replicas of the deployment", web.spec.replicas, Some(5))
+    ensure_equal("replicas of the deployment", web.spec.replicas, Some(5))
 }
 
-/// Writes to objects that others have changed.
+/// Writes that conflict with concurrent changes.
 pub(crate) async fn conflicts(session: &Session) -> Result<()> {
     let (maps, post) = (session.maps(), PostParams::default());
-    let made = maps
+    let created = maps
         .create(&post, &config_map("one", &[], &[("a", "1")]))
         .await?;
-    let mut changed = made.clone();
+    let mut changed = created.clone();
     changed.data = pairs(&[("a", "2")]);
     maps.replace("one", &post, &changed).await?;
-    let status = refused(
-        "replace what has changed since",
+    let status = ensure_rejected(
+        "replace with a stale object",
         maps.replace("one", &post, &changed).await,
         409,
         "Conflict",
     )?;
-    equal(
+    ensure_equal(
         "the message",
         &*status.message,
         "Operation cannot be fulfilled on configmaps \"one\": the object has been modified; \
@@ -287,13 +293,10 @@ pub(crate) async fn conflicts(session: &Session) -> Result<()> {
     )
     .await?;
     match entry.commit(&post).await {
-        Err(kube::api::entry::CommitError::Save(error)) => refused(
-            "an entry that has changed since",
-            Err::<(), _>(error),
-            409,
-            "Conflict",
-        )?,
-        other => bail!("an entry that has changed since: {other:?}, should be a conflict"),
+        Err(kube::api::entry::CommitError::Save(error)) => {
+            ensure_rejected("a stale entry", Err::<(), _>(error), 409, "Conflict")?
+        }
+        other => bail!("a stale entry: {other:?}, should be a conflict"),
     };
     let mut entry = maps
         .entry("two")
@@ -302,13 +305,13 @@ pub(crate) async fn conflicts(session: &Session) -> Result<()> {
     entry.commit(&post).await?;
     entry.get_mut().data = pairs(&[("a", "1")]);
     entry.commit(&post).await?;
-    equal(
-        "an entry that is made and changed",
+    ensure_equal(
+        "an entry that is created and updated",
         maps.get("two").await?.data,
         pairs(&[("a", "1")]),
     )?;
 
-    // Many writers: each reads, adds one, writes, and tries again after a conflict.
+    // Concurrent writers each read, increment and write, retrying on conflict.
     const WRITERS: usize = 6;
     const ROUNDS: usize = 8;
     maps.create(&post, &config_map("sum", &[], &[("sum", "0")]))
@@ -335,19 +338,19 @@ pub(crate) async fn conflicts(session: &Session) -> Result<()> {
         Ok(conflicts)
     };
     let writers = futures::future::try_join_all((0..WRITERS).map(|_| writer())).await?;
-    holds(
-        "writers of one object meet conflicts",
+    ensure_true(
+        "concurrent writers get conflicts",
         writers.iter().sum::<usize>() > 0,
     )?;
     let sum = maps.get("sum").await?.data.context("no data")?;
-    equal(
+    ensure_equal(
         "no addition is lost",
         &*sum["sum"],
         (WRITERS * ROUNDS).to_string(),
     )
 }
 
-/// Lists in pages on one revision.
+/// Paginated lists at a single revision.
 pub(crate) async fn pages(session: &Session) -> Result<()> {
     let (maps, post) = (session.maps(), PostParams::default());
     for number in 0..7 {
@@ -360,10 +363,14 @@ pub(crate) async fn pages(session: &Session) -> Result<()> {
     }
     let selected = ListParams::default().labels("parity").limit(3);
     let first = maps.list(&selected).await?;
-    equal("how many remain", first.metadata.remaining_item_count, None)?;
+    ensure_equal(
+        "remainingItemCount with a selector",
+        first.metadata.remaining_item_count,
+        None,
+    )?;
     let whole = maps.list(&ListParams::default().limit(3)).await?;
-    equal(
-        "how many remain where nothing is selected",
+    ensure_equal(
+        "remainingItemCount without a selector",
         whole.metadata.remaining_item_count,
         Some(4),
     )?;
@@ -379,32 +386,32 @@ pub(crate) async fn pages(session: &Session) -> Result<()> {
         };
         page = maps.list(&selected.clone().continue_token(&token)).await?;
         let version = &page.metadata.resource_version;
-        equal(
-            "a page is of the first one's revision",
+        ensure_equal(
+            "each page has the revision of the first",
             version,
             &first.metadata.resource_version,
         )?;
     }
-    equal("sizes of pages", sizes, [3, 3, 1])?;
-    equal(
+    ensure_equal("sizes of pages", sizes, [3, 3, 1])?;
+    ensure_equal(
         "names in pages, one deleted since",
         names,
         ["m0", "m1", "m2", "m3", "m4", "m5", "m6"],
     )?;
-    refused(
+    ensure_rejected(
         "a bad token",
         maps.list(&selected.clone().continue_token("x")).await,
         400,
         "BadRequest",
     )?;
-    refused(
+    ensure_rejected(
         "a bad selector",
         maps.list(&ListParams::default().labels("a in b")).await,
         400,
         "BadRequest",
     )?;
-    refused(
-        "a field that cannot be selected by",
+    ensure_rejected(
+        "an unsupported field selector",
         maps.list(&ListParams::default().fields("data.a=1")).await,
         400,
         "BadRequest",
@@ -418,7 +425,7 @@ pub(crate) async fn pages(session: &Session) -> Result<()> {
         .at(&version)
         .matching(VersionMatch::Exact);
     let then = maps.list(&then).await?;
-    equal(
+    ensure_equal(
         "a list at an older revision",
         then.iter().map(ResourceExt::name_any).collect::<Vec<_>>(),
         ["m1", "m3", "m5"],
@@ -430,7 +437,7 @@ pub(crate) async fn pages(session: &Session) -> Result<()> {
                 .match_any(),
         )
         .await?;
-    equal(
+    ensure_equal(
         "a list from now",
         now.iter().map(ResourceExt::name_any).collect::<Vec<_>>(),
         ["m1", "m3"],
@@ -438,16 +445,16 @@ pub(crate) async fn pages(session: &Session) -> Result<()> {
     let meta = maps
         .list_metadata(&ListParams::default().labels("parity=even").limit(10))
         .await?;
-    equal("a list of metadata", meta.items.len(), 4)?;
+    ensure_equal("a list of metadata", meta.items.len(), 4)?;
     let everywhere: Api<ConfigMap> = Api::all(session.client.clone());
-    let fields = format!("metadata.namespace={},metadata.name=m3", session.space);
+    let fields = format!("metadata.namespace={},metadata.name=m3", session.namespace);
     let found = everywhere
         .list(&ListParams::default().fields(&fields))
         .await?;
-    equal("one of all namespaces", found.items.len(), 1)?;
-    equal(
+    ensure_equal("one of all namespaces", found.items.len(), 1)?;
+    ensure_equal(
         "its namespace",
         found.items[0].meta().namespace.as_deref(),
-        Some(&*session.space),
+        Some(&*session.namespace),
     )
 }

@@ -1,4 +1,4 @@
-//! Forwards connections to the server, until it is told to cut them.
+//! A TCP proxy to the server whose connections can be cut.
 
 use std::net::SocketAddr;
 
@@ -21,21 +21,21 @@ impl Proxy {
         let port = url.port_u16().context("no port in the kubeconfig")?;
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let address = listener.local_addr()?;
-        let (open, gate) = watch::channel(true);
+        let (open, state) = watch::channel(true);
         tokio::spawn(async move {
-            while let Ok((mut near, _)) = listener.accept().await {
-                let mut gate = gate.clone();
-                if !*gate.borrow() {
+            while let Ok((mut downstream, _)) = listener.accept().await {
+                let mut state = state.clone();
+                if !*state.borrow() {
                     continue;
                 }
                 let host = host.clone();
                 tokio::spawn(async move {
-                    let Ok(mut far) = TcpStream::connect((host, port)).await else {
+                    let Ok(mut upstream) = TcpStream::connect((host, port)).await else {
                         return;
                     };
                     tokio::select! {
-                        _ = copy_bidirectional(&mut near, &mut far) => {}
-                        _ = gate.wait_for(|is_open| !is_open) => {}
+                        _ = copy_bidirectional(&mut downstream, &mut upstream) => {}
+                        _ = state.wait_for(|is_open| !is_open) => {}
                     }
                 });
             }
@@ -43,7 +43,7 @@ impl Proxy {
         Ok(Self { address, open })
     }
 
-    /// Cuts all connections, and refuses new ones.
+    /// Closes all connections and rejects new ones.
     pub(crate) fn close(&self) {
         self.open.send_replace(false);
     }

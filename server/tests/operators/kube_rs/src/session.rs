@@ -1,4 +1,4 @@
-//! What each work gets: a client that records its requests, and a namespace of its own.
+//! Per-task state: a client that records its requests, and a dedicated namespace.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -15,66 +15,70 @@ use tower::util::MapRequestLayer;
 
 pub(crate) struct Session {
     pub(crate) client: Client,
-    pub(crate) space: String,
+    pub(crate) namespace: String,
     sent: Arc<Mutex<Vec<String>>>,
 }
 
 impl Session {
-    pub(crate) async fn start(work: &str) -> Result<Self> {
+    pub(crate) async fn start(task: &str) -> Result<Self> {
         let (client, sent) = connect(config().await?)?;
         let meta = ObjectMeta {
-            generate_name: Some(format!("rs-{work}-")),
+            generate_name: Some(format!("rs-{task}-")),
             ..ObjectMeta::default()
         };
-        let space = Namespace {
+        let namespace = Namespace {
             metadata: meta,
             ..Namespace::default()
         };
-        let space = Api::all(client.clone())
-            .create(&PostParams::default(), &space)
+        let namespace = Api::all(client.clone())
+            .create(&PostParams::default(), &namespace)
             .await?;
-        let space = space.metadata.name.context("a namespace without a name")?;
+        let namespace = namespace
+            .metadata
+            .name
+            .context("a namespace without a name")?;
         Ok(Self {
             client,
-            space,
+            namespace,
             sent,
         })
     }
 
-    /// Another client for the same namespace, which reaches the server through `address`.
-    pub(crate) async fn by_way_of(&self, address: SocketAddr) -> Result<Self> {
+    /// Returns a session for the same namespace that connects through `address`.
+    pub(crate) async fn via_proxy(&self, address: SocketAddr) -> Result<Self> {
         let mut config = config().await?;
         let scheme = config.cluster_url.scheme_str().context("no scheme")?;
         config.cluster_url = format!("{scheme}://{address}").parse()?;
         let (client, sent) = connect(config)?;
         Ok(Self {
             client,
-            space: self.space.clone(),
+            namespace: self.namespace.clone(),
             sent,
         })
     }
 
-    /// Objects of a kind in the namespace.
+    /// Returns the API for a resource in the session's namespace.
     pub(crate) fn api<K>(&self) -> Api<K>
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug,
     {
-        Api::namespaced(self.client.clone(), &self.space)
+        Api::namespaced(self.client.clone(), &self.namespace)
     }
 
     pub(crate) fn maps(&self) -> Api<ConfigMap> {
         self.api()
     }
 
-    /// The requests so far that contain all these texts, as `GET /path?query`.
-    pub(crate) fn sent(&self, texts: &[&str]) -> Vec<String> {
-        let sent = self.sent.lock().expect("nobody panics with it");
-        let has_all = |request: &&String| texts.iter().all(|text| request.contains(text));
+    /// Returns the requests so far that contain all of `fragments`, as `GET /path?query`.
+    pub(crate) fn sent(&self, fragments: &[&str]) -> Vec<String> {
+        let sent = self.sent.lock().expect("the mutex should not be poisoned");
+        let has_all =
+            |request: &&String| fragments.iter().all(|fragment| request.contains(fragment));
         sent.iter().filter(has_all).cloned().collect()
     }
 }
 
-/// The configuration that KUBECONFIG names.
+/// Loads the kubeconfig from `KUBECONFIG`.
 pub(crate) async fn config() -> Result<Config> {
     let options = kube::config::KubeConfigOptions::default();
     Config::from_kubeconfig(&options)
@@ -84,22 +88,27 @@ pub(crate) async fn config() -> Result<Config> {
 
 fn connect(config: Config) -> Result<(Client, Arc<Mutex<Vec<String>>>)> {
     let sent = Arc::new(Mutex::new(Vec::new()));
-    let noted = sent.clone();
-    let note = MapRequestLayer::new(move |request: http::Request<Body>| {
+    let recorded = sent.clone();
+    let recorder = MapRequestLayer::new(move |request: http::Request<Body>| {
         let line = format!("{} {}", request.method(), request.uri());
-        noted.lock().expect("nobody panics with it").push(line);
+        recorded
+            .lock()
+            .expect("the mutex should not be poisoned")
+            .push(line);
         request
     });
-    let client = ClientBuilder::try_from(config)?.with_layer(&note).build();
+    let client = ClientBuilder::try_from(config)?
+        .with_layer(&recorder)
+        .build();
     Ok((client, sent))
 }
 
 pub(crate) fn pairs(pairs: &[(&str, &str)]) -> Option<BTreeMap<String, String>> {
-    let own = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
-    Some(pairs.iter().map(own).collect())
+    let to_owned_pair = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
+    Some(pairs.iter().map(to_owned_pair).collect())
 }
 
-/// A ConfigMap with labels and data.
+/// Returns a ConfigMap with labels and data.
 pub(crate) fn config_map(name: &str, labels: &[(&str, &str)], data: &[(&str, &str)]) -> ConfigMap {
     ConfigMap {
         metadata: ObjectMeta {

@@ -18,50 +18,60 @@ use kube::{Resource, ResourceExt};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use crate::check::{becomes, equal, holds, in_time};
+use crate::check::{ensure_equal, ensure_true, wait_until, with_timeout};
 use crate::proxy::Proxy;
 use crate::session::{Session, config_map};
 
 /// The events of a watcher, and the cache that a reflector filled from them.
-struct Followed<K: 'static + Resource<DynamicType = ()>> {
-    told: Arc<Mutex<Vec<String>>>,
+struct Reflector<K: 'static + Resource<DynamicType = ()>> {
+    events: Arc<Mutex<Vec<String>>>,
     store: Store<K>,
     task: tokio::task::JoinHandle<()>,
 }
 
-fn follow<K>(api: Api<K>, config: Config) -> Followed<K>
+fn start_reflector<K>(api: Api<K>, config: Config) -> Reflector<K>
 where
     K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned,
     K: Send + Sync + 'static,
 {
     let (store, writer) = reflector::store();
-    let told = Arc::new(Mutex::new(Vec::new()));
-    let lines = told.clone();
+    let events = Arc::new(Mutex::new(Vec::new()));
+    let lines = events.clone();
     let task = tokio::spawn(async move {
         let stream = watcher(api, config).default_backoff().reflect(writer);
         let mut stream = pin!(stream);
         while let Some(event) = stream.next().await {
             let line =
                 event.map_or_else(|error| format!("error: {error}"), |event| event.to_string());
-            lines.lock().expect("nobody panics with it").push(line);
+            lines
+                .lock()
+                .expect("the mutex should not be poisoned")
+                .push(line);
         }
     });
-    Followed { told, store, task }
+    Reflector {
+        events,
+        store,
+        task,
+    }
 }
 
-impl<K: 'static + Resource<DynamicType = ()> + Clone> Followed<K> {
-    /// Waits until the watcher has reported exactly these events, errors aside.
-    async fn is_told(&self, what: &str, expected: &[&str]) -> Result<()> {
-        let told = || {
-            let told = self.told.lock().expect("nobody panics with it");
-            let told = told.iter().filter(|line| !line.starts_with("error"));
-            told.cloned().collect::<Vec<_>>()
+impl<K: 'static + Resource<DynamicType = ()> + Clone> Reflector<K> {
+    /// Waits until the watcher has reported exactly these events, ignoring errors.
+    async fn wait_for_events(&self, description: &str, expected: &[&str]) -> Result<()> {
+        let events = || {
+            let events = self
+                .events
+                .lock()
+                .expect("the mutex should not be poisoned");
+            let events = events.iter().filter(|line| !line.starts_with("error"));
+            events.cloned().collect::<Vec<_>>()
         };
-        let come = becomes(what, async || Ok(told() == expected)).await;
-        come.with_context(|| format!("told was {:?}, expected {expected:?}", self.told))
+        let result = wait_until(description, async || Ok(events() == expected)).await;
+        result.with_context(|| format!("received {:?}, expected {expected:?}", self.events))
     }
 
-    /// The names in the cache.
+    /// Returns the names in the cache.
     fn names(&self) -> Vec<String> {
         let names = self.store.state().into_iter();
         let mut names: Vec<String> = names.map(|one| one.name_any()).collect();
@@ -70,7 +80,7 @@ impl<K: 'static + Resource<DynamicType = ()> + Clone> Followed<K> {
     }
 }
 
-impl<K: 'static + Resource<DynamicType = ()>> Drop for Followed<K> {
+impl<K: 'static + Resource<DynamicType = ()>> Drop for Reflector<K> {
     fn drop(&mut self) {
         self.task.abort();
     }
@@ -92,26 +102,26 @@ async fn create(session: &Session, names: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// Each way to begin, for whole objects and for metadata. The server ends connections, so each watch takes several.
+/// Tests each initial list strategy, for full objects and for metadata. Short timeouts make each watch reconnect.
 pub(crate) async fn watchers() -> Result<()> {
     let config = || Config::default().labels("app=x").timeout(1);
     println!(" list, then watch");
     let session = Session::start("list-watch").await?;
-    through_life(&session, session.maps(), config().page_size(2)).await?;
-    equal(
+    check_lifecycle(&session, session.maps(), config().page_size(2)).await?;
+    ensure_equal(
         "it lists three pages",
         session.sent(&["GET", "limit=2"]).len(),
         3,
     )?;
-    println!(" list of any age, then watch");
+    println!(" list at any version, then watch");
     let session = Session::start("any-watch").await?;
-    // With pages, the library would not ask for a list of any age.
-    let at_once = Config {
+    // With pagination, the library would not send `resourceVersion=0`.
+    let unpaginated = Config {
         page_size: None,
         ..config().any_semantic()
     };
-    through_life(&session, session.maps(), at_once).await?;
-    equal(
+    check_lifecycle(&session, session.maps(), unpaginated).await?;
+    ensure_equal(
         "it lists from 0",
         session
             .sent(&["GET", "resourceVersion=0&resourceVersionMatch=NotOlderThan"])
@@ -120,22 +130,22 @@ pub(crate) async fn watchers() -> Result<()> {
     )?;
     println!(" streaming list");
     let session = Session::start("streaming").await?;
-    through_life(&session, session.maps(), config().streaming_lists()).await?;
-    equal(
-        "it begins once",
+    check_lifecycle(&session, session.maps(), config().streaming_lists()).await?;
+    ensure_equal(
+        "it requests initial events once",
         session.sent(&["sendInitialEvents=true"]).len(),
         1,
     )?;
-    equal("it never lists", session.sent(&["GET", "limit="]).len(), 0)?;
+    ensure_equal("it never lists", session.sent(&["GET", "limit="]).len(), 0)?;
     println!(" streaming list of metadata");
     let session = Session::start("metadata").await?;
     let api = session.api::<PartialObjectMeta<ConfigMap>>();
-    through_life(&session, api, config().streaming_lists()).await?;
+    check_lifecycle(&session, api, config().streaming_lists()).await?;
     println!(" conditions");
-    conditions_hold(&Session::start("conditions").await?).await
+    check_conditions(&Session::start("conditions").await?).await
 }
 
-async fn through_life<K>(session: &Session, api: Api<K>, config: Config) -> Result<()>
+async fn check_lifecycle<K>(session: &Session, api: Api<K>, config: Config) -> Result<()>
 where
     K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned,
     K: Send + Sync + 'static,
@@ -145,23 +155,23 @@ where
         .maps()
         .create(&PostParams::default(), &config_map("other", &[], &[]))
         .await?;
-    let followed = follow(api, config);
-    in_time("the cache is ready", followed.store.wait_until_ready()).await??;
-    equal(
-        "what it holds first",
-        followed.names(),
+    let reflector = start_reflector(api, config);
+    with_timeout("the cache is ready", reflector.store.wait_until_ready()).await??;
+    ensure_equal(
+        "the initial cache contents",
+        reflector.names(),
         ["a", "b", "c", "d", "e"],
     )?;
-    // One watch lasts for a second, so these changes come by several watches.
-    let pause = || tokio::time::sleep(Duration::from_millis(700));
+    // Each watch lasts one second, so these changes span several watches.
+    let delay = || tokio::time::sleep(Duration::from_millis(700));
     patch(session, "a", json!({"data": {"k": "v"}})).await?;
-    pause().await;
+    delay().await;
     session.maps().delete("b", &DeleteParams::default()).await?;
     create(session, &["f"]).await?;
-    pause().await;
-    // The object leaves the selector, and enters it again.
+    delay().await;
+    // The object stops matching the selector, and then matches again.
     patch(session, "a", json!({"metadata": {"labels": {"app": "y"}}})).await?;
-    pause().await;
+    delay().await;
     patch(session, "a", json!({"metadata": {"labels": {"app": "x"}}})).await?;
     let first = [
         "Init",
@@ -173,66 +183,66 @@ where
         "InitDone",
     ];
     let then = ["Apply(a)", "Delete(b)", "Apply(f)", "Delete(a)", "Apply(a)"];
-    followed
-        .is_told(
-            "each change is told once, in order",
+    reflector
+        .wait_for_events(
+            "each change is delivered once, in order",
             &[&first[..], &then].concat(),
         )
         .await?;
-    equal(
-        "what the cache holds then",
-        followed.names(),
+    ensure_equal(
+        "the final cache contents",
+        reflector.names(),
         ["a", "c", "d", "e", "f"],
     )?;
     let version = session.maps().get("a").await?.resource_version();
-    let key = ObjectRef::new("a").within(&session.space);
-    let cached = followed.store.get(&key).context("no `a` in the cache")?;
-    equal(
+    let key = ObjectRef::new("a").within(&session.namespace);
+    let cached = reflector.store.get(&key).context("no `a` in the cache")?;
+    ensure_equal(
         "the resourceVersion in the cache",
         cached.resource_version(),
         version,
     )?;
     let watches = session.sent(&["watch=true"]).len();
-    holds("the watch was begun several times", watches >= 3)
+    ensure_true("the watch was restarted several times", watches >= 3)
 }
 
-async fn conditions_hold(session: &Session) -> Result<()> {
+async fn check_conditions(session: &Session) -> Result<()> {
     let maps = session.maps();
     let later = async {
-        let pause = || tokio::time::sleep(Duration::from_millis(200));
-        pause().await;
+        let delay = || tokio::time::sleep(Duration::from_millis(200));
+        delay().await;
         create(session, &["one"]).await?;
-        pause().await;
+        delay().await;
         patch(session, "one", json!({"data": {"done": "yes"}})).await?;
-        pause().await;
+        delay().await;
         let uid = maps.get("one").await?.uid();
         maps.delete("one", &DeleteParams::default()).await?;
         anyhow::Ok(uid)
     };
     let waited = async {
-        let made = await_condition(maps.clone(), "one", conditions::is_created());
-        let made = in_time("an object is created", made)
+        let created = await_condition(maps.clone(), "one", conditions::is_created());
+        let created = with_timeout("an object is created", created)
             .await??
             .context("it is none")?;
         let is_done = |one: Option<&ConfigMap>| {
             one.and_then(|one| one.data.as_ref())
                 .is_some_and(|data| data.contains_key("done"))
         };
-        in_time(
+        with_timeout(
             "it has changed",
             await_condition(maps.clone(), "one", is_done),
         )
         .await??;
-        let uid = made.uid().context("no uid")?;
+        let uid = created.uid().context("no uid")?;
         let gone = await_condition(maps.clone(), "one", conditions::is_deleted(&uid));
-        in_time("it is deleted", gone).await??;
+        with_timeout("it is deleted", gone).await??;
         anyhow::Ok(Some(uid))
     };
-    let (made, waited) = futures::future::try_join(later, waited).await?;
-    equal("it was the one", made, waited)
+    let (created, waited) = futures::future::try_join(later, waited).await?;
+    ensure_equal("it was the same object", created, waited)
 }
 
-/// Watches that continue after their connection was cut.
+/// Checks that watches resume after their connection is cut.
 pub(crate) async fn cut() -> Result<()> {
     for (name, config) in [
         ("cut-list-watch", Config::default()),
@@ -241,9 +251,9 @@ pub(crate) async fn cut() -> Result<()> {
         println!(" {name}");
         let (session, proxy) = (Session::start(name).await?, Proxy::start().await?);
         create(&session, &["a", "b"]).await?;
-        let distant = session.by_way_of(proxy.address).await?;
-        let followed = follow(distant.maps(), config.labels("app=x"));
-        in_time("the cache is ready", followed.store.wait_until_ready()).await??;
+        let proxied = session.via_proxy(proxy.address).await?;
+        let reflector = start_reflector(proxied.maps(), config.labels("app=x"));
+        with_timeout("the cache is ready", reflector.store.wait_until_ready()).await??;
         patch(&session, "a", json!({"data": {"k": "1"}})).await?;
         let mut lines = vec![
             "Init",
@@ -252,26 +262,31 @@ pub(crate) async fn cut() -> Result<()> {
             "InitDone",
             "Apply(a)",
         ];
-        followed.is_told("a change comes", &lines).await?;
+        reflector
+            .wait_for_events("a change is delivered", &lines)
+            .await?;
 
         proxy.close();
         patch(&session, "a", json!({"data": {"k": "2"}})).await?;
         create(&session, &["c"]).await?;
         session.maps().delete("b", &DeleteParams::default()).await?;
-        becomes("the watcher sees that it is cut off", async || {
-            let told = followed.told.lock().expect("nobody panics with it");
-            Ok(told.iter().any(|line| line.starts_with("error")))
+        wait_until("the watcher notices the disconnect", async || {
+            let events = reflector
+                .events
+                .lock()
+                .expect("the mutex should not be poisoned");
+            Ok(events.iter().any(|line| line.starts_with("error")))
         })
         .await?;
         proxy.open();
         lines.extend(["Apply(a)", "Apply(c)", "Delete(b)"]);
-        followed
-            .is_told("what happened meanwhile comes after it", &lines)
+        reflector
+            .wait_for_events("missed changes are delivered after reconnecting", &lines)
             .await?;
-        equal("what the cache holds", followed.names(), ["a", "c"])?;
-        let begun =
-            distant.sent(&["sendInitialEvents=true"]).len() + distant.sent(&["limit="]).len();
-        equal("it began anew just once", begun, 1)?;
+        ensure_equal("the cache contents", reflector.names(), ["a", "c"])?;
+        let initial_lists =
+            proxied.sent(&["sendInitialEvents=true"]).len() + proxied.sent(&["limit="]).len();
+        ensure_equal("it listed only once", initial_lists, 1)?;
     }
     Ok(())
 }

@@ -1,10 +1,10 @@
-//! The file format of bbolt, which etcd keeps its state and its snapshots in: reading and bulk writing, no more.
+//! The bbolt file format, which etcd uses for its state and snapshots. Supports only reading and bulk writing.
 //!
-//! A file is pages of equal size. Pages 0 and 1 are *meta* pages: two copies of the entry point to everything else,
-//! each with a checksum; the valid one of the later transaction counts. All other pages make up B+trees: *branch* pages
-//! point to pages by the first key below them, *leaf* pages hold keys and values. A page that needs more room continues
-//! in the pages right behind it (*overflow*). A *bucket* is a tree of its own, named by an item of the tree above it; a
-//! small one lies *inline* in the value of that item. The *freelist* names the pages that nothing uses.
+//! A file consists of equally sized pages. Pages 0 and 1 are *meta* pages: two checksummed copies of the entry point,
+//! of which the valid one with the later transaction id is used. All other pages form B+trees: *branch* pages point to
+//! their children by first key, and *leaf* pages hold keys and values. A large page continues in the following pages
+//! (*overflow*). A *bucket* is a separate tree, referenced by an item of its parent; a small one is stored *inline* in
+//! that item's value. The *freelist* lists unused pages.
 //!
 //! Numbers are little-endian; the format is that of 64-bit machines, as etcd writes it.
 
@@ -17,24 +17,24 @@ use std::io;
 const MAGIC: u32 = 0xED0C_DAED;
 /// The only version of the format.
 const VERSION: u32 = 2;
-/// Id, flags, count and overflow of a page.
+/// Size of a page header: id, flags, count and overflow.
 const PAGE_HEADER: usize = 16;
-/// An element of a leaf: flags, position, key length, value length. Of a branch: position, key length, page.
+/// Size of an element. Leaf: flags, position, key length, value length. Branch: position, key length, page id.
 const ELEMENT: usize = 16;
-/// The root page of a bucket and its sequence number.
+/// Size of a bucket header: root page and sequence number.
 const BUCKET_HEADER: usize = 16;
-/// Fields of a meta page that its checksum covers.
-const META_SUMMED: usize = 56;
-/// A freelist that is not kept in the file.
+/// Bytes of a meta page that its checksum covers.
+const META_CHECKSUMMED: usize = 56;
+/// Freelist page id of a file that does not persist its freelist.
 const NO_FREELIST: u64 = u64::MAX;
-/// Stands in the count of a freelist page if the real count is the first number of the list.
+/// Count of a freelist page whose real count is the first number in the list.
 const LONG_FREELIST: u16 = 0xFFFF;
-/// Flag of a leaf's element: its value is a bucket.
+/// Leaf element flag: the value is a bucket.
 const BUCKET_FLAG: u32 = 1;
-/// The longest key.
-const MAX_KEY: usize = 32 * 1024;
+/// The maximum key length.
+const MAX_KEY_LEN: usize = 32 * 1024;
 
-/// What a page holds; the number is stored.
+/// The page type; the discriminant is stored on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Branch = 0x01,
@@ -43,35 +43,35 @@ enum Kind {
     Freelist = 0x10,
 }
 
-/// Why a file cannot be read or written.
+/// An error while reading or writing a bbolt file.
 #[derive(Debug, thiserror::Error)]
 pub enum BoltError {
-    /// The system failed.
-    #[error("cannot {doing}: {source}")]
+    /// An I/O error.
+    #[error("cannot {operation}: {source}")]
     Io {
-        /// What was attempted.
-        doing: &'static str,
-        /// What the system says.
+        /// The operation that failed.
+        operation: &'static str,
+        /// The underlying error.
         source: io::Error,
     },
     /// The file is not a bbolt database.
     #[error("this is not an etcd database: {0}")]
     NotBolt(String),
-    /// The file is shorter than it says.
-    #[error("the file is cut off: it should have {expected} bytes and has {found}")]
-    CutOff {
-        /// Bytes that its pages need.
+    /// The file is shorter than its meta page states.
+    #[error("the file is truncated: expected {expected} bytes, found {found}")]
+    Truncated {
+        /// The expected size in bytes.
         expected: u64,
-        /// Bytes that are there.
+        /// The actual size in bytes.
         found: u64,
     },
-    /// Something in the file is wrong.
-    #[error("the file is damaged at page {page}: {what}")]
-    Damaged {
+    /// The file is corrupt.
+    #[error("the file is corrupt at page {page}: {reason}")]
+    Corrupt {
         /// The page.
         page: u64,
-        /// What is wrong with it.
-        what: String,
+        /// The reason.
+        reason: String,
     },
     /// An item that the format cannot hold, or that is out of order.
     #[error("an item cannot be written: {0}")]
@@ -80,19 +80,19 @@ pub enum BoltError {
 
 fn read_failed(source: io::Error) -> BoltError {
     BoltError::Io {
-        doing: "read the database file",
+        operation: "read the database file",
         source,
     }
 }
 
 fn write_failed(source: io::Error) -> BoltError {
     BoltError::Io {
-        doing: "write the database file",
+        operation: "write the database file",
         source,
     }
 }
 
-/// FNV-1a of 64 bits.
+/// 64-bit FNV-1a.
 fn checksum(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, &byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)

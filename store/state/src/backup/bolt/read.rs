@@ -1,14 +1,14 @@
-//! Reading a bbolt file that nobody is writing: one page in memory for each level of a tree.
+//! Reads a bbolt file that has no concurrent writer, keeping one page in memory per tree level.
 //!
-//! No byte of the file is trusted: every offset, length, count and depth is checked, and a page that is reached a
-//! second time is damage, so that no file makes a reader loop. Keys must ascend through a whole tree.
+//! The file is untrusted: every offset, length, count and depth is checked, and reaching a page twice counts as
+//! corruption, so no file can make the reader loop. Keys must ascend across a whole tree.
 
 use std::fs::File;
 use std::io;
 
 use super::{
-    BUCKET_FLAG, BUCKET_HEADER, BoltError, ELEMENT, Kind, LONG_FREELIST, MAGIC, MAX_KEY,
-    META_SUMMED, NO_FREELIST, PAGE_HEADER, VERSION, checksum, read_failed,
+    BUCKET_FLAG, BUCKET_HEADER, BoltError, ELEMENT, Kind, LONG_FREELIST, MAGIC, MAX_KEY_LEN,
+    META_CHECKSUMMED, NO_FREELIST, PAGE_HEADER, VERSION, checksum, read_failed,
 };
 
 /// The largest page with its overflow. Values have at most a few MiB, and a leaf page holds few of them.
@@ -17,7 +17,7 @@ const MAX_PAGE_BYTES: u64 = 1 << 30;
 /// Each branch has at least two children, so no tree that fits on a disk is higher.
 const MAX_DEPTH: usize = 48;
 
-/// Where bytes are read from.
+/// A source of bytes with positional reads.
 pub trait ReadAt {
     /// The number of bytes.
     fn size(&self) -> io::Result<u64>;
@@ -56,7 +56,7 @@ pub struct Database<'a> {
     meta: Meta,
 }
 
-/// What a meta page says.
+/// The contents of a meta page.
 #[derive(Clone, Copy, Debug)]
 struct Meta {
     page_size: u32,
@@ -67,8 +67,8 @@ struct Meta {
     transaction: u64,
 }
 
-/// The pages that a walk has seen.
-pub struct Seen {
+/// The pages that a traversal has visited.
+pub struct VisitedPages {
     bits: Vec<u64>,
 }
 
@@ -84,11 +84,11 @@ enum Root {
     Inline(Vec<u8>, u64),
 }
 
-/// Goes through a bucket in the order of its keys.
+/// A cursor over a bucket, in key order.
 pub struct Items<'a, 'b> {
     bucket: &'b Bucket<'a>,
-    seen: &'b mut Seen,
-    is_begun: bool,
+    visited: &'b mut VisitedPages,
+    is_started: bool,
     stack: Vec<Level>,
     last_key: Vec<u8>,
 }
@@ -98,7 +98,7 @@ struct Level {
     next: u16,
 }
 
-/// A key and what belongs to it.
+/// A key and its value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Item<'a> {
     /// The key.
@@ -118,13 +118,13 @@ struct Page {
 }
 
 impl<'a> Database<'a> {
-    /// Reads the meta pages. Bytes behind the database, such as a snapshot's digest, do not matter.
+    /// Reads the meta pages. Bytes after the database, such as a snapshot's digest, do not matter.
     pub fn open(file: &'a dyn ReadAt) -> Result<Self, BoltError> {
         let size = file.size().map_err(read_failed)?;
         let first = Meta::read(file, 0)?;
         let second = match &first {
             Ok(first) => Meta::read(file, u64::from(first.page_size))?,
-            // The second page begins one page size behind the first, which would have told that size: try all sizes.
+            // The second meta page is at an offset of one page size, which the first would have stated: try all sizes.
             Err(_) => second_meta(file)?,
         };
         let meta = match (first, second) {
@@ -140,19 +140,19 @@ impl<'a> Database<'a> {
         };
         let expected = u128::from(meta.end) * u128::from(meta.page_size);
         if expected > u128::from(size) {
-            return Err(BoltError::CutOff {
+            return Err(BoltError::Truncated {
                 expected: u64::try_from(expected).unwrap_or(u64::MAX),
                 found: size,
             });
         }
         let database = Self { file, meta };
         if meta.end < 3 {
-            return Err(damaged(0, format!("it has only {} pages", meta.end)));
+            return Err(corrupt(0, format!("it has only {} pages", meta.end)));
         }
         Ok(database)
     }
 
-    /// Bytes of all its pages.
+    /// The database size in bytes.
     pub fn size(&self) -> u64 {
         self.meta.end * u64::from(self.meta.page_size)
     }
@@ -162,10 +162,10 @@ impl<'a> Database<'a> {
         self.meta.page_size
     }
 
-    /// Notes which pages were seen. Walks that share it must not see a page twice.
-    pub fn seen(&self) -> Seen {
+    /// Returns an empty set of visited pages. Traversals that share it must not visit a page twice.
+    pub fn visited(&self) -> VisitedPages {
         let words = self.meta.end.div_ceil(64);
-        Seen {
+        VisitedPages {
             bits: vec![0; usize::try_from(words).unwrap_or(usize::MAX)],
         }
     }
@@ -180,41 +180,44 @@ impl<'a> Database<'a> {
 
     /// The names of all buckets.
     pub fn names(&'a self) -> Result<Vec<Vec<u8>>, BoltError> {
-        let buckets = self.buckets(&mut self.seen())?;
+        let buckets = self.buckets(&mut self.visited())?;
         Ok(buckets.into_iter().map(|(name, _)| name).collect())
     }
 
     /// All buckets, in the order of their names.
-    pub fn buckets(&'a self, seen: &mut Seen) -> Result<Vec<(Vec<u8>, Bucket<'a>)>, BoltError> {
+    pub fn buckets(
+        &'a self,
+        visited: &mut VisitedPages,
+    ) -> Result<Vec<(Vec<u8>, Bucket<'a>)>, BoltError> {
         let root = self.root();
-        let mut items = root.items(seen);
+        let mut items = root.items(visited);
         let mut buckets = Vec::new();
         while let Some(item) = items.next()? {
             let (name, value, is_bucket) = (item.key.to_vec(), item.value.to_vec(), item.is_bucket);
             if !is_bucket {
-                return Err(damaged(items.page(), "an item is in no bucket"));
+                return Err(corrupt(items.page(), "an item is in no bucket"));
             }
             buckets.push((name, root.open(&value, items.page())?));
         }
         Ok(buckets)
     }
 
-    /// The bucket of a name, if it is there.
+    /// Returns the bucket with this name, if it exists.
     pub fn bucket(&'a self, name: &[u8]) -> Result<Option<Bucket<'a>>, BoltError> {
         self.root().bucket(name)
     }
 
-    /// Reads the freelist, if the file has one. An error if a page is both used and free, or neither. `seen` must hold
-    /// all pages that are used.
-    pub fn check_free(&self, seen: &mut Seen) -> Result<(), BoltError> {
-        seen.mark(0)?;
-        seen.mark(1)?;
+    /// Reads the freelist, if the file has one. An error if a page is both used and free, or neither. `visited` must
+    /// hold all pages that are used.
+    pub fn check_free(&self, visited: &mut VisitedPages) -> Result<(), BoltError> {
+        visited.mark(0)?;
+        visited.mark(1)?;
         if self.meta.freelist == NO_FREELIST {
             return Ok(());
         }
-        let page = self.page(self.meta.freelist, seen)?;
+        let page = self.page(self.meta.freelist, visited)?;
         if page.kind != Kind::Freelist {
-            return Err(damaged(
+            return Err(corrupt(
                 page.id,
                 format!("it is not a freelist, but {:?}", page.kind),
             ));
@@ -227,37 +230,38 @@ impl<'a> Database<'a> {
             count => u64::from(count),
         };
         if count > ids.len() as u64 {
-            return Err(damaged(
+            return Err(corrupt(
                 page.id,
                 format!("it is too small for a list of {count} free pages"),
             ));
         }
         for id in ids.take(usize::try_from(count).unwrap_or(usize::MAX)) {
             if id >= self.meta.end {
-                return Err(damaged(
+                return Err(corrupt(
                     page.id,
                     format!("the free page {id} is not in the file"),
                 ));
             }
-            seen.mark(id)
-                .map_err(|_| damaged(id, "it is listed as free, but is in use or listed twice"))?;
+            visited
+                .mark(id)
+                .map_err(|_| corrupt(id, "it is listed as free, but is in use or listed twice"))?;
         }
-        match (0..self.meta.end).find(|&id| !seen.has(id)) {
-            Some(id) => Err(damaged(id, "it is neither used nor free")),
+        match (0..self.meta.end).find(|&id| !visited.has(id)) {
+            Some(id) => Err(corrupt(id, "it is neither used nor free")),
             None => Ok(()),
         }
     }
 
     /// Reads a page with its overflow.
-    fn page(&self, id: u64, seen: &mut Seen) -> Result<Page, BoltError> {
+    fn page(&self, id: u64, visited: &mut VisitedPages) -> Result<Page, BoltError> {
         let page_size = u64::from(self.meta.page_size);
         if id < 2 || id >= self.meta.end {
-            return Err(damaged(
+            return Err(corrupt(
                 id,
                 format!("it is not one of the {} pages in the file", self.meta.end),
             ));
         }
-        seen.mark(id)?;
+        visited.mark(id)?;
         let mut header = [0; PAGE_HEADER];
         let read = |buffer: &mut [u8], offset| {
             self.file.read_exact_at(buffer, offset).map_err(read_failed)
@@ -270,18 +274,18 @@ impl<'a> Database<'a> {
             u32_at(&header, 12),
         );
         if own != id {
-            return Err(damaged(id, format!("it says that it is page {own}")));
+            return Err(corrupt(id, format!("its header has page id {own}")));
         }
         let kinds = [Kind::Branch, Kind::Leaf, Kind::Freelist];
         let Some(kind) = kinds.into_iter().find(|&kind| kind as u16 == flags) else {
-            return Err(damaged(id, format!("its kind is unknown ({flags:#x})")));
+            return Err(corrupt(id, format!("its kind is unknown ({flags:#x})")));
         };
         let pages = u64::from(overflow) + 1;
         if pages > self.meta.end - id || pages * page_size > MAX_PAGE_BYTES {
-            return Err(damaged(id, format!("it cannot have {overflow} more pages")));
+            return Err(corrupt(id, format!("it cannot have {overflow} more pages")));
         }
         for part in id + 1..id + pages {
-            seen.mark(part)?;
+            visited.mark(part)?;
         }
         let mut bytes = vec![0; usize::try_from(pages * page_size).unwrap_or(usize::MAX)];
         read(&mut bytes, id * page_size)?;
@@ -302,10 +306,10 @@ fn second_meta(file: &dyn ReadAt) -> Result<Result<Meta, String>, BoltError> {
 }
 
 impl Meta {
-    /// The inner `Err` says why this is no meta page; the outer one is an error of the disk.
+    /// The inner `Err` explains why this is not a meta page; the outer one is an I/O error.
     fn read(file: &dyn ReadAt, offset: u64) -> Result<Result<Self, String>, BoltError> {
         let size = file.size().map_err(read_failed)?;
-        let mut page = [0; PAGE_HEADER + META_SUMMED + 8];
+        let mut page = [0; PAGE_HEADER + META_CHECKSUMMED + 8];
         if size < offset + page.len() as u64 {
             return Ok(Err(format!("it is too short ({size} bytes)")));
         }
@@ -320,7 +324,7 @@ impl Meta {
                 "its format is {version}, and only {VERSION} is known"
             )));
         }
-        if checksum(&meta[..META_SUMMED]) != u64_at(meta, META_SUMMED) {
+        if checksum(&meta[..META_CHECKSUMMED]) != u64_at(meta, META_CHECKSUMMED) {
             return Ok(Err(
                 "neither of its two first pages has the right checksum".to_owned()
             ));
@@ -338,7 +342,7 @@ impl Meta {
     }
 }
 
-impl Seen {
+impl VisitedPages {
     fn has(&self, page: u64) -> bool {
         let word = usize::try_from(page / 64)
             .ok()
@@ -348,7 +352,7 @@ impl Seen {
 
     fn mark(&mut self, page: u64) -> Result<(), BoltError> {
         if self.has(page) {
-            return Err(damaged(page, "it is used twice"));
+            return Err(corrupt(page, "it is used twice"));
         }
         if let Some(word) = usize::try_from(page / 64)
             .ok()
@@ -362,20 +366,20 @@ impl Seen {
 
 impl<'a> Bucket<'a> {
     /// The items, from the smallest key on.
-    pub fn items<'b>(&'b self, seen: &'b mut Seen) -> Items<'a, 'b> {
+    pub fn items<'b>(&'b self, visited: &'b mut VisitedPages) -> Items<'a, 'b> {
         Items {
             bucket: self,
-            seen,
-            is_begun: false,
+            visited,
+            is_started: false,
             stack: Vec::new(),
             last_key: Vec::new(),
         }
     }
 
-    /// The bucket of a name within this one. Looks at all items, so it is only for small trees.
+    /// Returns the nested bucket with this name. Scans all items, so it suits only small trees.
     pub fn bucket(&self, name: &[u8]) -> Result<Option<Bucket<'a>>, BoltError> {
-        let mut seen = self.database.seen();
-        let mut items = self.items(&mut seen);
+        let mut visited = self.database.visited();
+        let mut items = self.items(&mut visited);
         while let Some(item) = items.next()? {
             if item.key == name && item.is_bucket {
                 let value = item.value.to_vec();
@@ -385,10 +389,10 @@ impl<'a> Bucket<'a> {
         Ok(None)
     }
 
-    /// Opens the bucket that an item names; `page` is where the item is.
+    /// Opens the bucket that an item refers to; `page` is the page that holds the item.
     pub fn open(&self, value: &[u8], page: u64) -> Result<Bucket<'a>, BoltError> {
         if value.len() < BUCKET_HEADER {
-            return Err(damaged(page, "a bucket in it has no root"));
+            return Err(corrupt(page, "a bucket in it has no root"));
         }
         let root = match u64_at(value, 0) {
             0 => Root::Inline(value[BUCKET_HEADER..].to_vec(), page),
@@ -402,16 +406,16 @@ impl<'a> Bucket<'a> {
 }
 
 impl Items<'_, '_> {
-    /// The next item; none at the end.
+    /// The next item; `None` at the end.
     #[allow(
         clippy::should_implement_trait,
         reason = "the item borrows from the page in memory"
     )]
     pub fn next(&mut self) -> Result<Option<Item<'_>>, BoltError> {
-        if !self.is_begun {
-            self.is_begun = true;
+        if !self.is_started {
+            self.is_started = true;
             let page = match &self.bucket.root {
-                Root::Page(id) => self.bucket.database.page(*id, self.seen)?,
+                Root::Page(id) => self.bucket.database.page(*id, self.visited)?,
                 Root::Inline(bytes, page) => Page::inline(bytes, *page)?,
             };
             self.stack.push(Level { page, next: 0 });
@@ -421,21 +425,21 @@ impl Items<'_, '_> {
             let Some(level) = self.stack.last_mut() else {
                 return Ok(None);
             };
-            let (place, id) = (level.next, level.page.id);
-            if place >= level.page.count {
+            let (pos, id) = (level.next, level.page.id);
+            if pos >= level.page.count {
                 self.stack.pop();
                 continue;
             }
             level.next += 1;
             match level.page.kind {
                 Kind::Leaf => break,
-                _ if depth >= MAX_DEPTH => return Err(damaged(id, "the tree is too deep")),
+                _ if depth >= MAX_DEPTH => return Err(corrupt(id, "the tree is too deep")),
                 _ => {
-                    let child = level.page.child(place)?;
-                    let page = self.bucket.database.page(child, self.seen)?;
-                    // Only a tree that is empty as a whole has an empty page.
+                    let child = level.page.child(pos)?;
+                    let page = self.bucket.database.page(child, self.visited)?;
+                    // Only the root of an empty tree may be an empty page.
                     if page.count == 0 || page.kind == Kind::Freelist {
-                        return Err(damaged(
+                        return Err(corrupt(
                             child,
                             "it does not belong to a tree, but a tree refers to it",
                         ));
@@ -449,7 +453,7 @@ impl Items<'_, '_> {
         };
         let item = page.item(next - 1)?;
         if item.key <= self.last_key.as_slice() {
-            return Err(damaged(page.id, "its keys are not in order"));
+            return Err(corrupt(page.id, "its keys are not in order"));
         }
         self.last_key.clear();
         self.last_key.extend_from_slice(item.key);
@@ -464,12 +468,12 @@ impl Items<'_, '_> {
 
 impl Page {
     fn new(id: u64, kind: Kind, count: u16, bytes: Vec<u8>) -> Result<Self, BoltError> {
-        let room = (bytes.len().saturating_sub(PAGE_HEADER)) / ELEMENT;
-        if kind != Kind::Freelist && usize::from(count) > room {
-            return Err(damaged(id, format!("it cannot hold {count} items")));
+        let capacity = (bytes.len().saturating_sub(PAGE_HEADER)) / ELEMENT;
+        if kind != Kind::Freelist && usize::from(count) > capacity {
+            return Err(corrupt(id, format!("it cannot hold {count} items")));
         }
         if kind == Kind::Branch && count == 0 {
-            return Err(damaged(id, "it is a branch without children"));
+            return Err(corrupt(id, "it is a branch without children"));
         }
         Ok(Self {
             id,
@@ -479,24 +483,24 @@ impl Page {
         })
     }
 
-    /// A bucket's page in the value of an item; the page's own id there means nothing.
-    fn inline(bytes: &[u8], holder: u64) -> Result<Self, BoltError> {
+    /// Parses an inline bucket page, whose own id is meaningless.
+    fn inline(bytes: &[u8], parent: u64) -> Result<Self, BoltError> {
         if bytes.len() < PAGE_HEADER || u16_at(bytes, 8) != Kind::Leaf as u16 {
-            return Err(damaged(holder, "a bucket inside it cannot be read"));
+            return Err(corrupt(parent, "a bucket inside it cannot be read"));
         }
-        Self::new(holder, Kind::Leaf, u16_at(bytes, 10), bytes.to_vec())
+        Self::new(parent, Kind::Leaf, u16_at(bytes, 10), bytes.to_vec())
     }
 
-    fn child(&self, place: u16) -> Result<u64, BoltError> {
-        Ok(u64_at(self.element(place)?.1, 8))
+    fn child(&self, pos: u16) -> Result<u64, BoltError> {
+        Ok(u64_at(self.element(pos)?.1, 8))
     }
 
-    fn item(&self, place: u16) -> Result<Item<'_>, BoltError> {
-        let (at, element) = self.element(place)?;
+    fn item(&self, pos: u16) -> Result<Item<'_>, BoltError> {
+        let (at, element) = self.element(pos)?;
         let (flags, position) = (u32_at(element, 0), u32_at(element, 4) as usize);
         let (key_len, value_len) = (u32_at(element, 8) as usize, u32_at(element, 12) as usize);
-        let outside = || damaged(self.id, format!("item {place} is outside of the page"));
-        // None of these sums can overflow: a usize has 64 bits, each of its parts 32.
+        let outside = || corrupt(self.id, format!("item {pos} is outside of the page"));
+        // These sums cannot overflow: they add 32-bit values in a 64-bit `usize`.
         let key_at = at + position;
         let value_at = key_at + key_len;
         let key = self.bytes.get(key_at..value_at).ok_or_else(outside)?;
@@ -504,10 +508,10 @@ impl Page {
             .bytes
             .get(value_at..value_at + value_len)
             .ok_or_else(outside)?;
-        if key.is_empty() || key.len() > MAX_KEY {
-            return Err(damaged(
+        if key.is_empty() || key.len() > MAX_KEY_LEN {
+            return Err(corrupt(
                 self.id,
-                format!("item {place} has a key of {key_len} bytes"),
+                format!("item {pos} has a key of {key_len} bytes"),
             ));
         }
         Ok(Item {
@@ -517,19 +521,19 @@ impl Page {
         })
     }
 
-    fn element(&self, place: u16) -> Result<(usize, &[u8]), BoltError> {
-        let at = PAGE_HEADER + ELEMENT * usize::from(place);
+    fn element(&self, pos: u16) -> Result<(usize, &[u8]), BoltError> {
+        let at = PAGE_HEADER + ELEMENT * usize::from(pos);
         let element = self.bytes.get(at..at + ELEMENT);
         let element = element
-            .ok_or_else(|| damaged(self.id, format!("item {place} is outside of the page")))?;
+            .ok_or_else(|| corrupt(self.id, format!("item {pos} is outside of the page")))?;
         Ok((at, element))
     }
 }
 
-fn damaged(page: u64, what: impl Into<String>) -> BoltError {
-    BoltError::Damaged {
+fn corrupt(page: u64, reason: impl Into<String>) -> BoltError {
+    BoltError::Corrupt {
         page,
-        what: what.into(),
+        reason: reason.into(),
     }
 }
 

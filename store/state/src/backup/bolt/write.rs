@@ -1,19 +1,19 @@
-//! Writing a bbolt file in one go, from items that come in the order of their keys.
+//! Writes a bbolt file in one pass from items sorted by key.
 //!
-//! Pages are written one after the other, each as soon as it is full; memory holds one page for each level of a tree.
-//! The meta pages at the front, which name the root, come last: a file that a crash cuts short is no database.
+//! Pages are written sequentially as they fill up; memory holds one page per tree level. The meta pages, which point to
+//! the root, are written last, so a file truncated by a crash is not a valid database.
 
 use std::io::{Seek, SeekFrom, Write};
 
 use super::{
-    BUCKET_FLAG, BoltError, ELEMENT, Kind, MAGIC, MAX_KEY, META_SUMMED, PAGE_HEADER, VERSION,
-    checksum, write_failed,
+    BUCKET_FLAG, BoltError, ELEMENT, Kind, MAGIC, MAX_KEY_LEN, META_CHECKSUMMED, PAGE_HEADER,
+    VERSION, checksum, write_failed,
 };
 
 /// The page size of the machines that etcd runs on; its files can be read anywhere.
 pub const PAGE_SIZE: u32 = 4096;
 
-/// The page of the freelist, behind the two meta pages. No page is free.
+/// The page of the freelist, after the two meta pages. No page is free.
 const FREELIST: u64 = 2;
 
 /// A database that is being written.
@@ -44,7 +44,7 @@ struct Tree {
 struct Leaf {
     /// Flags, key length, value length.
     lengths: Vec<(u32, u32, u32)>,
-    /// Keys and values, one behind the other.
+    /// Concatenated keys and values.
     bytes: Vec<u8>,
 }
 
@@ -57,7 +57,7 @@ struct Branch {
 }
 
 impl<W: Write + Seek> Writer<W> {
-    /// Begins a database at the start of `out`, which is empty.
+    /// Starts a database at the start of `out`, which is empty.
     pub fn new(out: W, page_size: u32) -> Result<Self, BoltError> {
         let mut pages = Pages {
             out,
@@ -65,7 +65,7 @@ impl<W: Write + Seek> Writer<W> {
             next: 0,
             buffer: Vec::new(),
         };
-        // Zeros in place of the meta pages: nothing may look like a meta page yet.
+        // Zero the meta pages for now, so that an incomplete file is invalid.
         let zeros = vec![0; pages.page_size * 2];
         pages.out.write_all(&zeros).map_err(write_failed)?;
         pages.next = FREELIST;
@@ -77,7 +77,7 @@ impl<W: Write + Seek> Writer<W> {
         })
     }
 
-    /// Begins a bucket, which completes the one before.
+    /// Starts a bucket and finishes the previous one.
     pub fn begin_bucket(&mut self, name: &[u8]) -> Result<(), BoltError> {
         self.end_bucket()?;
         if name.is_empty() || self.buckets.iter().any(|(other, _)| other == name) {
@@ -98,7 +98,7 @@ impl<W: Write + Seek> Writer<W> {
         }
     }
 
-    /// Completes the database; returns its size in bytes, too.
+    /// Finishes the database and returns the output with its size in bytes.
     pub fn finish(mut self) -> Result<(W, u64), BoltError> {
         self.end_bucket()?;
         let Self {
@@ -115,9 +115,9 @@ impl<W: Write + Seek> Writer<W> {
         }
         let root = root.finish(&mut pages)?;
         let size = pages.next * pages.page_size as u64;
-        for place in 0..2 {
-            let meta = pages.meta(place, root);
-            let at = SeekFrom::Start(place * pages.page_size as u64);
+        for pos in 0..2 {
+            let meta = pages.meta(pos, root);
+            let at = SeekFrom::Start(pos * pages.page_size as u64);
             pages.out.seek(at).map_err(write_failed)?;
             pages.out.write_all(&meta).map_err(write_failed)?;
         }
@@ -135,7 +135,7 @@ impl<W: Write + Seek> Writer<W> {
 }
 
 impl<W: Write> Pages<W> {
-    /// Writes a page, with overflow if it needs more room; returns its id.
+    /// Writes a page, with overflow pages if needed, and returns its id.
     fn write(
         &mut self,
         kind: Kind,
@@ -162,19 +162,19 @@ impl<W: Write> Pages<W> {
         Ok(id)
     }
 
-    /// A meta page. Its place is also its transaction number, so that the second one counts.
-    fn meta(&self, place: u64, root: u64) -> Vec<u8> {
-        let mut meta = Vec::with_capacity(META_SUMMED + 8);
+    /// Encodes a meta page. Its page id is also its transaction id, so the second one wins.
+    fn meta(&self, pos: u64, root: u64) -> Vec<u8> {
+        let mut meta = Vec::with_capacity(META_CHECKSUMMED + 8);
         let page_size = u32::try_from(self.page_size).unwrap_or(PAGE_SIZE);
         for number in [MAGIC, VERSION, page_size, 0] {
             meta.extend_from_slice(&number.to_le_bytes());
         }
-        for number in [root, 0, FREELIST, self.next, place] {
+        for number in [root, 0, FREELIST, self.next, pos] {
             meta.extend_from_slice(&number.to_le_bytes());
         }
         meta.extend_from_slice(&checksum(&meta).to_le_bytes());
         let mut page = Vec::with_capacity(PAGE_HEADER + meta.len());
-        page.extend_from_slice(&place.to_le_bytes());
+        page.extend_from_slice(&pos.to_le_bytes());
         page.extend_from_slice(&(Kind::Meta as u16).to_le_bytes());
         page.extend_from_slice(&[0; 6]);
         page.extend_from_slice(&meta);
@@ -190,7 +190,7 @@ impl Tree {
         key: &[u8],
         value: &[u8],
     ) -> Result<(), BoltError> {
-        if key.is_empty() || key.len() > MAX_KEY {
+        if key.is_empty() || key.len() > MAX_KEY_LEN {
             return Err(BoltError::Unwritable(format!(
                 "its key has {} bytes",
                 key.len()
@@ -217,7 +217,7 @@ impl Tree {
         Ok(())
     }
 
-    /// Writes all that is still open; returns the root page.
+    /// Writes all open pages and returns the root page.
     fn finish<W: Write>(mut self, pages: &mut Pages<W>) -> Result<u64, BoltError> {
         if !self.leaf.lengths.is_empty() || self.branches.is_empty() {
             self.write_leaf(pages)?;
@@ -243,8 +243,8 @@ impl Tree {
         let id = pages.write(Kind::Leaf, lengths.len(), |page| {
             // Positions are counted from the element itself.
             let mut position = lengths.len() * ELEMENT;
-            for (place, &(flags, key_len, value_len)) in lengths.iter().enumerate() {
-                let own = u32::try_from(position - place * ELEMENT).unwrap_or(u32::MAX);
+            for (pos, &(flags, key_len, value_len)) in lengths.iter().enumerate() {
+                let own = u32::try_from(position - pos * ELEMENT).unwrap_or(u32::MAX);
                 for number in [flags, own, key_len, value_len] {
                     page.extend_from_slice(&number.to_le_bytes());
                 }
@@ -295,8 +295,8 @@ impl Tree {
         branch.has_written = true;
         let id = pages.write(Kind::Branch, count, |page| {
             let mut position = count * ELEMENT;
-            for (place, (key, child)) in children.iter().enumerate() {
-                let own = u32::try_from(position - place * ELEMENT).unwrap_or(u32::MAX);
+            for (pos, (key, child)) in children.iter().enumerate() {
+                let own = u32::try_from(position - pos * ELEMENT).unwrap_or(u32::MAX);
                 page.extend_from_slice(&own.to_le_bytes());
                 page.extend_from_slice(&u32::try_from(key.len()).unwrap_or(u32::MAX).to_le_bytes());
                 page.extend_from_slice(&child.to_le_bytes());
@@ -324,10 +324,10 @@ impl Leaf {
 impl Branch {
     /// Bytes of a page with the first `count` children.
     fn len(&self, count: usize) -> usize {
-        let left_out: usize = self.children[count..]
+        let excluded: usize = self.children[count..]
             .iter()
             .map(|(key, _)| key.len())
             .sum();
-        PAGE_HEADER + count * ELEMENT + self.key_bytes - left_out
+        PAGE_HEADER + count * ELEMENT + self.key_bytes - excluded
     }
 }

@@ -1,4 +1,4 @@
-//! What the tests of the log share: opening it on a disk, entries, callbacks that remember.
+//! Shared helpers of the WAL tests: opening, entries and recording callbacks.
 
 pub(crate) mod model;
 
@@ -8,29 +8,29 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use holdfast_state::fs::WalFs;
-use holdfast_state::wal::{Done, Log, LogError, LogOptions, Recovered, Worker};
+use holdfast_state::wal::{Callback, Recovered, Wal, WalError, WalOptions, Worker};
 use holdfast_state::{Entry, LogId, Payload};
 use parking_lot::Mutex;
 
-pub(crate) fn options(segment_bytes: u64) -> LogOptions {
-    LogOptions {
+pub(crate) fn options(segment_bytes: u64) -> WalOptions {
+    WalOptions {
         segment_bytes,
-        ..LogOptions::new(0xc1, 0x3e)
+        ..WalOptions::new(0xc1, 0x3e)
     }
 }
 
 pub(crate) fn open(
     fs: &(impl WalFs + Clone + 'static),
-    options: &LogOptions,
-) -> Result<(Log, Worker, Recovered), LogError> {
-    Log::open(Arc::new(fs.clone()), options.clone())
+    options: &WalOptions,
+) -> Result<(Wal, Worker, Recovered), WalError> {
+    Wal::open(Arc::new(fs.clone()), options.clone())
 }
 
 pub(crate) fn id(term: u64, index: u64) -> LogId {
     LogId { term, index }
 }
 
-/// An entry whose bytes tell its id.
+/// Builds an entry whose payload encodes its id.
 pub(crate) fn entry(term: u64, index: u64, size: usize) -> Entry {
     let text = format!("{term}/{index} ");
     let bytes: Vec<u8> = text.bytes().cycle().take(size).collect();
@@ -48,12 +48,12 @@ pub(crate) fn commands(bytes: &'static [u8]) -> Payload {
     Payload::Commands(Bytes::from_static(bytes))
 }
 
-/// Remembers the results of callbacks in the order in which they came.
+/// Records the results of callbacks in order.
 #[derive(Clone, Default)]
 pub(crate) struct Results(Arc<Mutex<Vec<(usize, bool)>>>);
 
 impl Results {
-    pub(crate) fn done(&self, number: usize) -> Done {
+    pub(crate) fn done(&self, number: usize) -> Callback {
         let results = self.0.clone();
         Box::new(move |result: io::Result<()>| results.lock().push((number, result.is_ok())))
     }
@@ -63,16 +63,16 @@ impl Results {
     }
 }
 
-pub(crate) fn ignored() -> Done {
+pub(crate) fn ignored() -> Callback {
     Box::new(|_| {})
 }
 
 /// A callback for a write that must succeed.
-pub(crate) fn must() -> Done {
+pub(crate) fn expect_ok() -> Callback {
     Box::new(|result| result.expect("the write succeeds"))
 }
 
-/// All entries that are there.
-pub(crate) fn all(log: &Log) -> Result<Vec<Entry>, LogError> {
+/// Reads all available entries.
+pub(crate) fn all(log: &Wal) -> Result<Vec<Entry>, WalError> {
     log.entries(log.range(), usize::MAX)
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_state::wal::{Log, LogError, Worker};
+use holdfast_state::wal::{Wal, WalError, Worker};
 use holdfast_state::{Entry, LogId, Vote};
 use rand::Rng;
 use rand::rngs::StdRng;
@@ -18,7 +18,7 @@ pub(crate) struct Model {
     pub(crate) vote: Option<Vote>,
 }
 
-/// The smallest thing that can be lost or kept.
+/// The smallest change that a crash can lose or keep.
 #[derive(Clone, Debug)]
 pub(crate) enum Step {
     Entry(Entry),
@@ -52,7 +52,7 @@ impl Model {
         }
     }
 
-    pub(crate) fn read(log: &Log) -> Result<Self, LogError> {
+    pub(crate) fn read(log: &Wal) -> Result<Self, WalError> {
         let entries = all(log)?
             .into_iter()
             .map(|entry| (entry.id.index, entry))
@@ -69,7 +69,7 @@ impl Model {
         self.last.map_or(0, |last| last.index + 1)
     }
 
-    /// Ids to which the log may be cut: any entry, or what lies before the first.
+    /// Picks a random truncation point: any entry, or the position before the first.
     pub(crate) fn cut(&self, random: &mut StdRng) -> Option<LogId> {
         let nth = random.random_range(0..=self.entries.len());
         self.entries
@@ -80,9 +80,9 @@ impl Model {
     }
 }
 
-/// One life of the log: random calls until the power goes. Returns the steps and how many were acknowledged.
-pub(crate) fn live(
-    log: &Log,
+/// Makes random calls until the power fails. Returns the steps and how many were acknowledged.
+pub(crate) fn run_until_crash(
+    log: &Wal,
     worker: &mut Worker,
     model: &mut Model,
     random: &mut StdRng,
@@ -137,7 +137,7 @@ pub(crate) fn live(
                 }
             }
             13 => log.save_committed(model.last.unwrap_or_default()),
-            14 => worker.mark(),
+            14 => worker.write_marker(),
             _ => {
                 worker.run_once();
             }
@@ -149,7 +149,7 @@ pub(crate) fn live(
             assert_eq!(
                 Model::read(log).expect("the log can be read"),
                 *model,
-                "what was called can be read at once"
+                "writes are immediately readable"
             );
         } else {
             break;

@@ -1,6 +1,6 @@
-// Package v1 has the kind Site, as kubebuilder lays it out.
+// Package v1 defines the Site API, in kubebuilder's layout.
 //
-// The files zz_generated.deepcopy.go and config/crd/bases/* are made from it. After a change, in the folder of go.mod:
+// zz_generated.deepcopy.go and config/crd/* are generated from it. After a change, run this in the module root:
 //
 //	go run sigs.k8s.io/controller-tools/cmd/controller-gen@v0.23.0 object crd paths=./api/...
 //
@@ -14,10 +14,10 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
-// GroupVersion is where the kind is served.
+// GroupVersion is the group and version of the Site API.
 var GroupVersion = schema.GroupVersion{Group: "web.example.com", Version: "v1"}
 
-// AddToScheme makes the kind known to a client.
+// AddToScheme registers the types with a scheme.
 func AddToScheme(scheme *runtime.Scheme) error {
 	scheme.AddKnownTypes(GroupVersion, &Site{}, &SiteList{})
 	metav1.AddToGroupVersion(scheme, GroupVersion)

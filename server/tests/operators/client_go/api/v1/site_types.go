@@ -2,9 +2,9 @@ package v1
 
 import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-// SiteSpec is what somebody wants of a site.
+// SiteSpec is the desired state of a site.
 type SiteSpec struct {
-	// title stands on each page.
+	// title is shown on each page.
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=40
 	// +required
@@ -15,38 +15,38 @@ type SiteSpec struct {
 	// +optional
 	Style string `json:"style,omitempty"`
 
-	// replicas is how many servers there should be.
+	// replicas is the desired number of servers.
 	// +kubebuilder:default=1
 	// +kubebuilder:validation:Minimum=0
 	// +kubebuilder:validation:Maximum=5
 	// +optional
 	Replicas *int32 `json:"replicas,omitempty"`
 
-	// access says who may read the site.
+	// access controls who can read the site.
 	// +kubebuilder:validation:Enum=Everybody;Members
 	// +kubebuilder:default=Everybody
 	// +optional
 	Access string `json:"access,omitempty"`
 }
 
-// SiteStatus is what the operator has seen and done.
+// SiteStatus is the observed state of a site.
 type SiteStatus struct {
-	// replicas is how many servers the Deployment should have.
+	// replicas is the replica count of the Deployment.
 	// +optional
 	Replicas int32 `json:"replicas,omitempty"`
 
-	// selector finds the servers.
+	// selector matches the server pods.
 	// +optional
 	Selector string `json:"selector,omitempty"`
 
-	// conditions say whether the site is ready, and why.
+	// conditions report whether the site is ready, and why.
 	// +listType=map
 	// +listMapKey=type
 	// +optional
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 }
 
-// Site is a place on the web.
+// Site is a website.
 // +kubebuilder:object:root=true
 // +kubebuilder:subresource:status
 // +kubebuilder:subresource:scale:specpath=.spec.replicas,statuspath=.status.replicas,selectorpath=.status.selector
@@ -67,7 +67,7 @@ type Site struct {
 	Status SiteStatus `json:"status,omitzero"`
 }
 
-// SiteList is many sites.
+// SiteList is a list of sites.
 // +kubebuilder:object:root=true
 type SiteList struct {
 	metav1.TypeMeta `json:",inline"`

@@ -31,7 +31,7 @@ spec:
     name: v1
     schema:
       openAPIV3Schema:
-        description: Site is a place on the web.
+        description: Site is a website.
         properties:
           apiVersion:
             description: |-
@@ -51,18 +51,18 @@ spec:
           metadata:
             type: object
           spec:
-            description: SiteSpec is what somebody wants of a site.
+            description: SiteSpec is the desired state of a site.
             properties:
               access:
                 default: Everybody
-                description: access says who may read the site.
+                description: access controls who can read the site.
                 enum:
                 - Everybody
                 - Members
                 type: string
               replicas:
                 default: 1
-                description: replicas is how many servers there should be.
+                description: replicas is the desired number of servers.
                 format: int32
                 maximum: 5
                 minimum: 0
@@ -72,7 +72,7 @@ spec:
                 description: style is the name of a ConfigMap that has the colour.
                 type: string
               title:
-                description: title stands on each page.
+                description: title is shown on each page.
                 maxLength: 40
                 minLength: 1
                 type: string
@@ -80,10 +80,10 @@ spec:
             - title
             type: object
           status:
-            description: SiteStatus is what the operator has seen and done.
+            description: SiteStatus is the observed state of a site.
             properties:
               conditions:
-                description: conditions say whether the site is ready, and why.
+                description: conditions report whether the site is ready, and why.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -143,11 +143,11 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               replicas:
-                description: replicas is how many servers the Deployment should have.
+                description: replicas is the replica count of the Deployment.
                 format: int32
                 type: integer
               selector:
-                description: selector finds the servers.
+                description: selector matches the server pods.
                 type: string
             type: object
         required:

@@ -1,4 +1,4 @@
-// Package controller does what a Site asks for, in the way of kubebuilder.
+// Package controller reconciles Sites, in the style of kubebuilder.
 package controller
 
 import (
@@ -19,20 +19,20 @@ import (
 )
 
 const (
-	// Finalizer keeps a site until its farewell is written.
+	// Finalizer blocks the deletion of a site until its marker ConfigMap is written.
 	Finalizer = "web.example.com/farewell"
-	// Ready is the condition that says whether a site is as its spec wants it.
+	// Ready is the condition type that reports whether a site matches its spec.
 	Ready = "Ready"
 
 	styleField = "spec.style"
 )
 
-// SiteReconciler makes a Deployment for each Site, in the colour of its style.
+// SiteReconciler creates a Deployment for each Site, in the colour of its style.
 type SiteReconciler struct {
 	client.Client
 }
 
-// SetupWithManager says which changes lead to a call of Reconcile.
+// SetupWithManager registers the watches that trigger Reconcile.
 func (reconciler *SiteReconciler) SetupWithManager(manager ctrl.Manager) error {
 	style := func(object client.Object) []string { return []string{object.(*webv1.Site).Spec.Style} }
 	err := manager.GetFieldIndexer().IndexField(context.Background(), &webv1.Site{}, styleField, style)
@@ -67,7 +67,7 @@ func (reconciler *SiteReconciler) Reconcile(ctx context.Context, request ctrl.Re
 		return ctrl.Result{}, client.IgnoreNotFound(err)
 	}
 	if !site.DeletionTimestamp.IsZero() {
-		return ctrl.Result{}, reconciler.end(ctx, &site)
+		return ctrl.Result{}, reconciler.finalize(ctx, &site)
 	}
 	if controllerutil.AddFinalizer(&site, Finalizer) {
 		if err := reconciler.Update(ctx, &site); err != nil {
@@ -97,7 +97,7 @@ func (reconciler *SiteReconciler) deploy(ctx context.Context, site *webv1.Site, 
 		web.Spec.Replicas = site.Spec.Replicas
 		web.Spec.Selector = &metav1.LabelSelector{MatchLabels: labels}
 		web.Spec.Template.Labels = labels
-		// Fields that the server has filled in stay as they are: otherwise there would be a change each time.
+		// Preserve defaulted fields, or every reconcile would cause an update.
 		if len(web.Spec.Template.Spec.Containers) == 0 {
 			web.Spec.Template.Spec.Containers = make([]corev1.Container, 1)
 		}
@@ -110,13 +110,13 @@ func (reconciler *SiteReconciler) deploy(ctx context.Context, site *webv1.Site, 
 	return err
 }
 
-// Writes a farewell, which stays in the namespace, and lets the site go.
-func (reconciler *SiteReconciler) end(ctx context.Context, site *webv1.Site) error {
+// Writes a marker ConfigMap that outlives the site, and removes the finalizer.
+func (reconciler *SiteReconciler) finalize(ctx context.Context, site *webv1.Site) error {
 	if !controllerutil.ContainsFinalizer(site, Finalizer) {
 		return nil
 	}
-	farewell := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: site.Namespace, Name: site.Name + "-was-here"}}
-	if err := reconciler.Create(ctx, farewell); err != nil && !apierrors.IsAlreadyExists(err) {
+	marker := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: site.Namespace, Name: site.Name + "-was-here"}}
+	if err := reconciler.Create(ctx, marker); err != nil && !apierrors.IsAlreadyExists(err) {
 		return err
 	}
 	controllerutil.RemoveFinalizer(site, Finalizer)

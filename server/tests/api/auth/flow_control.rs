@@ -1,0 +1,78 @@
+//! Flow control: a user who floods the server gets 429 without delaying other users.
+
+use holdfast_testkit::eventually;
+
+use super::{RBAC, binding};
+use crate::harness::{Api, CONFIG_MAPS, config_map};
+use crate::http_client::{get, post};
+
+#[test]
+fn a_flood_fills_only_the_queue_of_its_own_user() {
+    let api = Api::start();
+    let flooder = api.account("flooder");
+    api.create(
+        &format!("{RBAC}/clusterrolebindings"),
+        &binding("flooder", "edit"),
+    );
+    let mut ann_binding = binding("ann", "edit");
+    ann_binding["subjects"] = serde_json::json!([{ "kind": "User", "name": "ann" }]);
+    api.create(&format!("{RBAC}/clusterrolebindings"), &ann_binding);
+    assert!(api.username_for(&flooder).is_some());
+    // Each request holds its seat for seconds, because it waits for a future revision.
+    let slow = get(format!("{CONFIG_MAPS}?resourceVersion=1000000")).bearer(&flooder);
+    let flood: Vec<_> = (0..500)
+        .map(|_| api.connect())
+        .map(|mut connection| connection.write(&slow).map(|()| connection).unwrap())
+        .collect();
+    eventually("a full queue", || {
+        let response = api.send(&get(format!("{CONFIG_MAPS}/absent")).bearer(&flooder));
+        response.status == 429 && response.header("retry-after") == Some("1")
+    });
+    // The flood exceeds the total concurrency limit for reads.
+    api.send(&get(CONFIG_MAPS).header("impersonate-user", "ann"))
+        .ok(200);
+    api.send(&post(CONFIG_MAPS, &config_map("m")).header("impersonate-user", "ann"))
+        .ok(201);
+    api.read(CONFIG_MAPS);
+    drop(flood);
+    eventually("an empty queue", || {
+        api.send(&get(CONFIG_MAPS).bearer(&flooder)).status == 200
+    });
+}
+
+#[test]
+fn a_user_who_reads_no_responses_gets_429() {
+    let api = Api::start();
+    let tenant = api.account("tenant");
+    api.create(
+        &format!("{RBAC}/clusterrolebindings"),
+        &binding("tenant", "view"),
+    );
+    for number in 0..10 {
+        let mut large = config_map(&format!("m{number}"));
+        large["data"] = serde_json::json!({ "a": "x".repeat(1_000_000) });
+        api.create(CONFIG_MAPS, &large);
+    }
+    for request in [
+        get(format!("{CONFIG_MAPS}?watch=1")).bearer(&tenant),
+        get(CONFIG_MAPS)
+            .accept(crate::http_client::PROTOBUF)
+            .bearer(&tenant),
+    ] {
+        let mut stalled = Vec::new();
+        while api
+            .send(&get(format!("{CONFIG_MAPS}/absent")).bearer(&tenant))
+            .status
+            != 429
+        {
+            assert!(stalled.len() < 400, "no request was rejected");
+            stalled.push(api.connect());
+            stalled.last_mut().unwrap().write(&request).unwrap();
+        }
+        api.read(CONFIG_MAPS);
+        drop(stalled);
+        eventually("an empty queue", || {
+            api.send(&get(CONFIG_MAPS).bearer(&tenant)).status == 200
+        });
+    }
+}

@@ -1,0 +1,356 @@
+//! Authorization: seven users request every path in kube-apiserver's OpenAPI document, and the cases in
+//! `authorization.yaml`.
+
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use holdfast_testkit::eventually;
+use rcgen::{CertificateParams, DnType, KeyPair};
+use regex::Regex;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::upstream::{Component, Upstream};
+use super::{assert_no_differences, difference, recorded, save_recording};
+use crate::auth::RBAC;
+use crate::harness::Api;
+use crate::http_client::{self, Connection, Request, Watch};
+use crate::tls_proxy;
+
+/// Each token is also the name by which steps refer to its user.
+const TOKENS: &str = r#"nobody,system:serviceaccount:default:nobody,1,"system:serviceaccounts,system:serviceaccounts:default"
+view,view,2
+edit,edit,3
+admin,admin,4,"team"
+node,system:node:n1,5,system:nodes
+master,master,6,system:masters
+"#;
+const USERS: [&str; 7] = [
+    "anonymous",
+    "nobody",
+    "view",
+    "edit",
+    "admin",
+    "node",
+    "master",
+];
+
+/// The user, an HTTP method (or `APPLY`, `MERGE`), a path, a body and the expected response.
+///
+/// To impersonate, follow the user with `as`, a user name and groups. `$token` expands to the last token issued, and
+/// `$uid:<name>;` to the UID of a created object.
+#[derive(Default, Deserialize, Serialize)]
+struct Step(
+    String,
+    String,
+    String,
+    #[serde(default)] Value,
+    #[serde(default)] Value,
+);
+
+struct Runner {
+    /// An address whose connections present no client certificate.
+    port: String,
+    connection: Option<Connection>,
+    /// Placeholders and their server-specific values.
+    placeholders: Vec<(String, String)>,
+}
+
+impl Runner {
+    fn new(port: String) -> Self {
+        Self {
+            port,
+            connection: None,
+            placeholders: Vec::new(),
+        }
+    }
+
+    fn send(&mut self, Step(credentials, verb, path, body, _): &Step) -> Value {
+        let expand = |text: &str| {
+            self.placeholders
+                .iter()
+                .rev()
+                .fold(text.to_owned(), |text, (name, value)| {
+                    text.replace(name, value)
+                })
+        };
+        let text = expand(&body.to_string());
+        let mut request = match &**verb {
+            "APPLY" => http_client::patch(
+                "application/apply-patch+yaml",
+                format!("{path}?fieldManager=test"),
+                text,
+            ),
+            "MERGE" | "PATCH" => http_client::patch(http_client::MERGE, path, text),
+            "POST" => Request::new("POST", path).with(http_client::JSON, text),
+            "PUT" => Request::new("PUT", path).with(http_client::JSON, text),
+            "DELETE" => http_client::delete(path),
+            _ => http_client::get(path),
+        };
+        for (index, word) in credentials.split(' ').enumerate() {
+            request = match (index, word) {
+                (0, "anonymous") | (1, _) => request,
+                (0, _) => request.bearer(&expand(word)),
+                (2, _) => request.header("impersonate-user", word),
+                _ => request.header("impersonate-group", word),
+            };
+        }
+        if (path.contains("/watch/") || path.contains("watch=1"))
+            && Watch::open(&self.port, &request).unwrap().status == 200
+        {
+            return json!({ "code": 200 });
+        }
+        let connection = self
+            .connection
+            .get_or_insert_with(|| Connection::open(&self.port).unwrap());
+        let response = connection.call(&request).unwrap();
+        // A server may close the connection if it has not read the body.
+        if response.status >= 400 && !request.body.is_empty() {
+            self.connection = None;
+        }
+        // Upstream's message for a denied impersonation depends on which impersonation mode last succeeded for the
+        // user.
+        if response.status == 403 && response.text().contains("cannot impersonate") {
+            return json!({ "code": 403 });
+        }
+        let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
+        if let (Some(name), Some(uid), false) = (
+            body["metadata"]["name"].as_str(),
+            body["metadata"]["uid"].as_str(),
+            path.contains("dryRun") || path.ends_with("leases"),
+        ) {
+            self.placeholders
+                .push((format!("$uid:{name};"), uid.to_owned()));
+        }
+        self.placeholders.extend(
+            body["status"]["token"]
+                .as_str()
+                .map(|token| ("$token".to_owned(), token.to_owned())),
+        );
+        let text =
+            json!({ "code": response.status, "answer": normalize(response.status, path, body) })
+                .to_string();
+        let text = self
+            .placeholders
+            .iter()
+            .fold(text, |text, (name, value)| text.replace(value, name));
+        static ID: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"JTI=[\w-]+").unwrap());
+        serde_json::from_str(&ID.replace_all(&text, "JTI")).unwrap()
+    }
+}
+
+/// Returns the parts of a response body that must match.
+fn normalize(code: u16, path: &str, mut body: Value) -> Value {
+    let sorted = |list: &Value| {
+        json!(
+            list.as_array()
+                .into_iter()
+                .flatten()
+                .map(Value::to_string)
+                .collect::<BTreeSet<_>>()
+        )
+    };
+    match body["kind"].as_str().unwrap_or_default() {
+        "Status" if matches!(code, 401 | 403) || path.ends_with("/token") => {
+            json!([body["message"], body["details"]["name"]])
+        }
+        "TokenRequest" => body["spec"].take(),
+        "SelfSubjectRulesReview" => json!([
+            sorted(&body["status"]["resourceRules"]),
+            sorted(&body["status"]["nonResourceRules"]),
+            body["status"]["incomplete"]
+        ]),
+        "CertificateSigningRequest" => {
+            let conditions = body["status"]["conditions"]
+                .as_array()
+                .into_iter()
+                .flatten();
+            json!([
+                body["spec"],
+                body["status"]["certificate"],
+                conditions.map(|one| &one["type"]).collect::<Vec<_>>()
+            ])
+        }
+        kind if kind.ends_with("Review") => body["status"].take(),
+        kind if kind.ends_with("List")
+            && path.ends_with("?labelSelector=kubernetes.io/bootstrapping") =>
+        {
+            let summarize = |item: &Value| {
+                json!([
+                    item["metadata"]["name"],
+                    sorted(&item["rules"]),
+                    item["roleRef"],
+                    item["subjects"]
+                ])
+            };
+            body["items"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .map(summarize)
+                .collect()
+        }
+        _ if path.contains("openid-configuration") => json!([
+            body["issuer"],
+            body["response_types_supported"],
+            body["id_token_signing_alg_values_supported"]
+        ]),
+        _ => Value::Null,
+    }
+}
+
+fn flags(dir: &TempDir) -> Vec<String> {
+    let file = dir.path().join("tokens.csv");
+    std::fs::write(&file, TOKENS).unwrap();
+    vec![
+        format!("--token-auth-file={}", file.display()),
+        "--enable-bootstrap-token-auth".to_owned(),
+    ]
+}
+
+fn check(steps: &[Step]) {
+    let dir = TempDir::new().unwrap();
+    let api = Api::start_with(&flags(&dir));
+    let mut actual = Runner::new(tls_proxy::open(&api.secure, &api.pki(), None));
+    let differs = |step: &Step| {
+        Some(format!(
+            "{} {} {} {:.200}: {}",
+            step.0,
+            step.1,
+            step.2,
+            step.3.to_string(),
+            difference("", &step.4, &actual.send(step))?
+        ))
+    };
+    assert_no_differences(&steps.iter().filter_map(differs).collect::<Vec<_>>());
+}
+
+/// Returns a CSR, encoded as in `CertificateSigningRequest.spec.request`.
+fn signing_request(name: &str, group: &str) -> String {
+    let mut params = CertificateParams::default();
+    params.distinguished_name.push(DnType::CommonName, name);
+    params
+        .distinguished_name
+        .push(DnType::OrganizationName, group);
+    STANDARD.encode(
+        params
+            .serialize_request(&KeyPair::generate().unwrap())
+            .unwrap()
+            .pem()
+            .unwrap(),
+    )
+}
+
+/// Returns one step per user, path and method. None of them changes any state.
+fn every_path(document: &Value) -> Vec<Step> {
+    let mut steps = Vec::new();
+    let others = [
+        "/",
+        "/healthz",
+        "/livez",
+        "/readyz",
+        "/readyz/ping",
+        "/metrics",
+        "/openapi/v3",
+        "/version",
+        "/absent",
+        "/apis/a/v1/b",
+    ];
+    let others = others.map(|path| (path.to_owned(), json!({ "get": {} })));
+    for (pattern, methods) in document["paths"]
+        .as_object()
+        .unwrap()
+        .clone()
+        .into_iter()
+        .chain(others)
+    {
+        let path = pattern
+            .replace("{namespace}", "default")
+            .replace("{name}", "absent")
+            .replace("{path}", "a/b")
+            .replace("{logpath}", "a");
+        for method in ["get", "post", "put", "patch", "delete"]
+            .into_iter()
+            .filter(|method| methods[method].is_object())
+        {
+            let path = if method == "get" {
+                path.clone()
+            } else {
+                format!("{path}?dryRun=All")
+            };
+            let body = if method == "put" || method == "post" && path.contains("/absent/") {
+                json!({ "metadata": { "name": "absent" } })
+            } else {
+                json!({})
+            };
+            steps.extend(USERS.map(|user| {
+                Step(
+                    user.to_owned(),
+                    method.to_uppercase(),
+                    path.clone(),
+                    body.clone(),
+                    Value::Null,
+                )
+            }));
+        }
+    }
+    steps
+}
+
+#[test]
+#[ignore = "needs kube-apiserver: make compare-api"]
+fn authorization_matches_kube_apiserver() {
+    let dir = TempDir::new().unwrap();
+    let upstream = Upstream::start_with(&flags(&dir).join(" "));
+    // Without this controller, the roles `view`, `edit` and `admin` are empty.
+    let flags = format!(
+        "--master=http://{} --controllers=clusterrole-aggregation --leader-elect=false --secure-port=0",
+        upstream.endpoint
+    );
+    let _manager = Component::start("kube-controller-manager", &flags, dir.path());
+    let get = |path: &str| {
+        Connection::open(&upstream.endpoint)
+            .unwrap()
+            .call(&http_client::get(path))
+            .unwrap()
+    };
+    eventually("the role admin", || {
+        get(&format!("{RBAC}/clusterroles/admin"))
+            .text()
+            .contains("pods/log")
+    });
+    let text = include_str!("authorization.yaml")
+        .replace("$RBAC", RBAC)
+        .replace("$NS", "/api/v1/namespaces/default")
+        .replace("$ANN", &signing_request("ann", "team"))
+        .replace("$BOSS", &signing_request("boss", "system:masters"))
+        .replace("$N2", &signing_request("system:node:n2", "system:nodes"));
+    let [mut steps, later]: [Vec<Step>; 2] = serde_saphyr::from_str(&text).unwrap();
+    steps.extend(every_path(&get("/openapi/v2").json()));
+    steps.extend(later);
+    let mut expected = Runner::new(upstream.anonymous_proxy());
+    for step in &mut steps {
+        step.4 = expected.send(step);
+        // Give kube-apiserver's caches time to catch up. It caches a valid token for ten seconds.
+        if step.1 != "GET" && !step.2.contains("dryRun") {
+            std::thread::sleep(std::time::Duration::from_millis(
+                if step.1 == "DELETE" && step.0 == "master" {
+                    11_000
+                } else {
+                    100
+                },
+            ));
+        }
+    }
+    eprintln!("authorization: {} requests", steps.len());
+    save_recording("authorization", &steps);
+    check(&steps);
+}
+
+#[test]
+fn authorization_matches_the_recording() {
+    check(&recorded::<Vec<Step>>("authorization"));
+}

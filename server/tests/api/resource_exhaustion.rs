@@ -1,0 +1,168 @@
+//! Idle clients that hold resources must not starve other clients. `holdfast-bench isolation` measures how long the
+//! others wait.
+
+use std::io::Write as _;
+use std::net::TcpStream;
+
+use bytes::Bytes;
+use holdfast_testkit::{Node, eventually, http as plain};
+use http_body_util::StreamBody;
+use hyper::body::Frame;
+use hyper::client::conn::http2;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use serde_json::json;
+use tempfile::TempDir;
+
+use crate::harness::{Api, CONFIG_MAPS, config_map};
+use crate::http_client::{Connection, Watch, get, post, put};
+
+/// Sends a request without its last byte.
+fn unfinished(endpoint: &str, path: &str, length: usize) -> TcpStream {
+    let mut stream = TcpStream::connect(endpoint).unwrap();
+    let head = format!(
+        "POST {path} HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n",
+        length + 1
+    );
+    stream.write_all(head.as_bytes()).unwrap();
+    // The server may abort the request before all of it is sent.
+    let _ = stream.write_all(&vec![b' '; length]);
+    stream
+}
+
+/// Asserts that both ports accept a write on a new connection.
+fn assert_serves(api: &Api) {
+    let object = json!({ "metadata": { "generateName": "other-" } });
+    api.send(&post(CONFIG_MAPS, &object)).ok(201);
+    let large = format!(r#"{{"key":"YQ==","value":"{}"}}"#, "YWFh".repeat(300_000));
+    assert_eq!(plain::post(&api.etcd, "/v3/kv/put", &large).status, 200);
+}
+
+/// Returns whether the server has aborted the request with a 429.
+fn is_rejected(stream: &TcpStream) -> bool {
+    let mut response = [0; 12];
+    stream.set_nonblocking(true).unwrap();
+    let has_response = stream.peek(&mut response).is_ok();
+    assert!(
+        !has_response || &response == b"HTTP/1.1 429",
+        "{response:?}"
+    );
+    has_response
+}
+
+#[test]
+fn unfinished_requests_beyond_the_budget_get_429() {
+    const LENGTH: usize = 1_900_000;
+    const COUNT: usize = 200;
+    /// The per-port memory budget for incomplete request bodies.
+    const BUDGET: usize = 256 << 20;
+    for is_etcd in [false, true] {
+        let api = Api::start();
+        let (endpoint, path) = match is_etcd {
+            true => (&api.etcd, "/v3/kv/put"),
+            false => (&api.endpoint, CONFIG_MAPS),
+        };
+        let stalled: Vec<_> = (0..COUNT)
+            .map(|_| unfinished(endpoint, path, LENGTH))
+            .collect();
+        eventually("the excess requests to be rejected", || {
+            stalled.iter().filter(|one| !is_rejected(one)).count() <= BUDGET / LENGTH
+        });
+        assert_serves(&api);
+    }
+}
+
+#[test]
+fn idle_connections_are_evicted_but_active_ones_are_kept() {
+    const IDLE: usize = 300;
+    let low_fd_limit = ["prlimit", "--nofile=600:600"];
+    let dir = TempDir::new().unwrap();
+    let node = Node::start_under(&low_fd_limit, dir.path(), &[]);
+    let watch = r#"{"create_request":{"key":"YQ=="}}"#;
+    let mut watch = plain::open(&node.endpoint, "POST", "/v3/watch", &[], watch);
+    assert_eq!(plain::head(&mut watch).0, 200);
+    plain::chunk(&mut watch).unwrap();
+    // A client that has sent half a request counts as idle, too.
+    for prefix in ["", "GET /health HTTP/1.1\r\nHost: localhost\r\nX-Half: "] {
+        let _idle: Vec<_> = (0..IDLE)
+            .map(|_| {
+                let mut connection = TcpStream::connect(&node.endpoint).unwrap();
+                connection.write_all(prefix.as_bytes()).unwrap();
+                connection
+            })
+            .collect();
+        assert_eq!(plain::get(&node.endpoint, "/health").status, 200);
+    }
+    let put = r#"{"key":"YQ==","value":"YQ=="}"#;
+    assert_eq!(plain::post(&node.endpoint, "/v3/kv/put", put).status, 200);
+    let event = plain::chunk(&mut watch).unwrap();
+    assert!(event.contains(r#""events""#), "{event}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn others_are_served_while_streams_send_less_than_announced() {
+    const CONNECTIONS: usize = 8;
+    const STREAMS: usize = 2_500;
+    let api = Api::start();
+    let mut open = Vec::new();
+    for _ in 0..CONNECTIONS {
+        let stream = tokio::net::TcpStream::connect(&api.etcd).await.unwrap();
+        let builder = http2::Builder::new(TokioExecutor::new());
+        let (mut requests, connection) = builder.handshake(TokioIo::new(stream)).await.unwrap();
+        tokio::spawn(connection);
+        for _ in 0..STREAMS {
+            // The length prefix of a 1.5 MB put, without the message.
+            let prefix = Bytes::from_static(&[0, 0, 0x17, 0, 0]);
+            let prefix = futures_util::stream::iter([Ok::<_, hyper::Error>(Frame::data(prefix))]);
+            let never = futures_util::stream::pending();
+            let body = StreamBody::new(futures_util::StreamExt::chain(prefix, never));
+            let request = http::Request::post("http://node/etcdserverpb.KV/Put")
+                .header("content-type", "application/grpc")
+                .body(body);
+            requests.ready().await.unwrap();
+            open.push(tokio::spawn(requests.send_request(request.unwrap())));
+        }
+    }
+    assert_serves(&api);
+}
+
+#[test]
+fn others_are_served_while_watches_of_a_large_object_are_unread() {
+    const WATCHES: usize = 500;
+    let api = Api::start();
+    let mut large = config_map("large");
+    large["data"] = json!({ "text": "x".repeat(900_000) });
+    api.create(CONFIG_MAPS, &large);
+    let path = format!("{CONFIG_MAPS}?watch=true");
+    let _unread: Vec<_> = (0..WATCHES)
+        .map(|_| Watch::open(&api.endpoint, &get(&path)).unwrap())
+        .collect();
+    for number in 0..5 {
+        large["data"]["number"] = json!(number.to_string());
+        api.send(&put(format!("{CONFIG_MAPS}/large"), &large))
+            .ok(200);
+    }
+    assert_serves(&api);
+}
+
+#[test]
+fn others_are_served_while_lists_are_unread() {
+    const OBJECTS: usize = 200;
+    const LISTS: usize = 200;
+    let api = Api::start_with(&["--guard-registry=false".to_owned()]);
+    for number in 0..OBJECTS {
+        let mut large = config_map(&format!("large-{number}"));
+        large["data"] = json!({ "text": "x".repeat(50_000) });
+        api.create(CONFIG_MAPS, &large);
+    }
+    let list = |_| {
+        let mut list = Connection::open(&api.endpoint).unwrap();
+        list.write(&get(CONFIG_MAPS)).unwrap();
+        list
+    };
+    let _lists: Vec<_> = (0..LISTS).map(list).collect();
+    let everything = r#"{"key":"AA==","range_end":"AA=="}"#;
+    let range = |_| plain::open(&api.etcd, "POST", "/v3/kv/range", &[], everything);
+    let mut ranges: Vec<_> = (0..LISTS).map(range).collect();
+    assert_eq!(plain::head(&mut ranges[0]).0, 200);
+    assert_serves(&api);
+}
