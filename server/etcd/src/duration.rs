@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// A duration as Go writes it, without the negative ones: no flag has a use for them.
+/// Parses a duration like Go's `time.ParseDuration`, but rejects negative values, which no flag accepts.
 pub fn parse_duration(text: &str) -> Option<Duration> {
     if text == "0" {
         return Some(Duration::ZERO);
@@ -34,7 +34,7 @@ pub fn parse_duration(text: &str) -> Option<Duration> {
     Some(total)
 }
 
-/// `number` (digits, at most one point) times a unit of so many nanoseconds.
+/// Multiplies the decimal `number` by a unit of `nanoseconds`.
 fn scaled(number: &str, nanoseconds: u64) -> Option<Duration> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     if whole.is_empty() && fraction.is_empty() {
@@ -46,10 +46,10 @@ fn scaled(number: &str, nanoseconds: u64) -> Option<Duration> {
         whole.parse().ok()?
     };
     let mut total = whole.checked_mul(nanoseconds)?;
-    let mut place = nanoseconds;
+    let mut digit_value = nanoseconds;
     for digit in fraction.chars() {
-        place /= 10;
-        total = total.checked_add(place.checked_mul(u64::from(digit.to_digit(10)?))?)?;
+        digit_value /= 10;
+        total = total.checked_add(digit_value.checked_mul(u64::from(digit.to_digit(10)?))?)?;
     }
     Some(Duration::from_nanos(total))
 }

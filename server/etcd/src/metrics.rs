@@ -1,4 +1,4 @@
-//! Counters of each gRPC method, under the names of the Go middleware that etcd uses.
+//! Per-method gRPC metrics, with the names of the Go middleware that etcd uses.
 
 use std::borrow::Borrow;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use tonic::Code;
 
 use crate::service::Rpc;
 
-/// The names of the codes in the order of their numbers.
+/// The names of the status codes, indexed by code.
 const CODES: [&str; 17] = [
     "OK",
     "Canceled",
@@ -32,9 +32,9 @@ const CODES: [&str; 17] = [
     "Unauthenticated",
 ];
 
-/// The counters of one method: no name is looked up on the path of a request.
+/// The metrics of one method, resolved in advance to keep label lookups off the request path.
 #[derive(Clone)]
-pub struct GrpcMethod {
+pub struct MethodMetrics {
     started: IntCounter,
     messages_received: IntCounter,
     messages_sent: IntCounter,
@@ -44,121 +44,121 @@ pub struct GrpcMethod {
     handling: Option<Histogram>,
 }
 
-/// A call that has begun. Its end is always counted: a call that is dropped was canceled.
-pub struct GrpcCall<M: Borrow<GrpcMethod>> {
-    /// None once the end is counted.
+/// Tracks a call in progress. A call that is dropped before it finishes is recorded as canceled.
+pub struct CallMetrics<M: Borrow<MethodMetrics>> {
+    /// `None` once the call is recorded.
     method: Option<M>,
-    began: Option<Instant>,
+    started_at: Option<Instant>,
 }
 
-impl<M: Borrow<GrpcMethod>> GrpcCall<M> {
-    /// The call ended with a code; only the first end counts.
-    pub fn ended(&mut self, code: Code) {
+impl<M: Borrow<MethodMetrics>> CallMetrics<M> {
+    /// Records the status code of the call. Later invocations have no effect.
+    pub fn finish(&mut self, code: Code) {
         if let Some(method) = self.method.take() {
             let method = method.borrow();
             method.handled[code as usize].inc();
-            if let (Some(handling), Some(began)) = (&method.handling, self.began) {
-                handling.observe(began.elapsed().as_secs_f64());
+            if let (Some(handling), Some(started_at)) = (&method.handling, self.started_at) {
+                handling.observe(started_at.elapsed().as_secs_f64());
             }
         }
     }
 }
 
-impl GrpcCall<&GrpcMethod> {
-    /// The same call, now for as long as its answer streams.
-    pub fn into_owned(mut self) -> GrpcCall<GrpcMethod> {
-        GrpcCall {
+impl CallMetrics<&MethodMetrics> {
+    /// Converts to an owned tracker, which can live as long as a streaming response.
+    pub fn into_owned(mut self) -> CallMetrics<MethodMetrics> {
+        CallMetrics {
             method: self.method.take().cloned(),
-            began: self.began,
+            started_at: self.started_at,
         }
     }
 }
 
-impl<M: Borrow<GrpcMethod>> Drop for GrpcCall<M> {
+impl<M: Borrow<MethodMetrics>> Drop for CallMetrics<M> {
     fn drop(&mut self) {
-        self.ended(Code::Cancelled);
+        self.finish(Code::Cancelled);
     }
 }
 
-impl GrpcMethod {
-    /// A call begins.
-    pub fn begin(&self) -> GrpcCall<&Self> {
+impl MethodMetrics {
+    /// Records the start of a call.
+    pub fn begin(&self) -> CallMetrics<&Self> {
         self.started.inc();
-        GrpcCall {
+        CallMetrics {
             method: Some(self),
-            began: self.handling.is_some().then(Instant::now),
+            started_at: self.handling.is_some().then(Instant::now),
         }
     }
 
-    /// Calls that succeeded.
+    /// The number of successful calls.
     pub fn succeeded(&self) -> u64 {
         self.handled[Code::Ok as usize].get()
     }
 
-    /// A message of so many bytes came in.
+    /// Records a received message.
     pub fn received(&self, bytes: usize) {
         self.messages_received.inc();
         self.bytes_received.inc_by(bytes as u64);
     }
 
-    /// A message of so many bytes went out.
+    /// Records a sent message.
     pub fn sent(&self, bytes: usize) {
-        self.sent_many(1, bytes);
+        self.sent_batch(1, bytes);
     }
 
-    /// Several messages went out; `bytes` is the sum of their lengths.
-    pub fn sent_many(&self, messages: usize, bytes: usize) {
+    /// Records several sent messages with a total size of `bytes`.
+    pub fn sent_batch(&self, messages: usize, bytes: usize) {
         self.messages_sent.inc_by(messages as u64);
         self.bytes_sent.inc_by(bytes as u64);
     }
 }
 
-/// The counters of all RPCs, in the order of [`Rpc::ALL`]. Each is shown from the start, at zero.
-pub fn methods(new: &Registered<'_>, has_extensive: bool) -> Vec<GrpcMethod> {
+/// Registers the metrics of all RPCs, initialized to zero, and returns them in the order of [`Rpc::ALL`].
+pub fn methods(registrar: &Registered<'_>, has_extensive_metrics: bool) -> Vec<MethodMetrics> {
     let labels = ["grpc_type", "grpc_service", "grpc_method"];
     let with_code = ["grpc_type", "grpc_service", "grpc_method", "grpc_code"];
-    let started = new.counters("grpc_server_started_total", "Calls begun.", &labels);
-    let handled = new.counters(
+    let started = registrar.counters("grpc_server_started_total", "Total number of RPCs started on the server.", &labels);
+    let handled = registrar.counters(
         "grpc_server_handled_total",
-        "Calls ended, by code.",
+        "Total number of RPCs completed on the server, by code.",
         &with_code,
     );
-    let received = new.counters(
+    let received = registrar.counters(
         "grpc_server_msg_received_total",
-        "Messages that came in.",
+        "Total number of gRPC messages received.",
         &labels,
     );
-    let sent = new.counters(
+    let sent = registrar.counters(
         "grpc_server_msg_sent_total",
-        "Messages that went out.",
+        "Total number of gRPC messages sent.",
         &labels,
     );
-    let bytes_received = new.counter(
+    let bytes_received = registrar.counter(
         "etcd_network_client_grpc_received_bytes_total",
         "Bytes of messages from clients.",
     );
-    let bytes_sent = new.counter(
+    let bytes_sent = registrar.counter(
         "etcd_network_client_grpc_sent_bytes_total",
         "Bytes of messages to clients.",
     );
-    let handling = has_extensive.then(|| {
+    let handling = has_extensive_metrics.then(|| {
         let buckets = prometheus::DEFAULT_BUCKETS.to_vec();
-        new.histograms(
+        registrar.histograms(
             "grpc_server_handling_seconds",
-            "How long calls took.",
+            "Latency of RPCs handled by the server.",
             &labels,
             buckets,
         )
     });
     let method = |rpc: &Rpc| {
         let (kind, (service, name)) = (rpc.kind(), rpc.names());
-        GrpcMethod {
+        MethodMetrics {
             started: started.with_label_values(&[kind, service, name]),
             messages_received: received.with_label_values(&[kind, service, name]),
             messages_sent: sent.with_label_values(&[kind, service, name]),
             bytes_received: bytes_received.clone(),
             bytes_sent: bytes_sent.clone(),
-            handled: Arc::new(
+            handled: Arc::registrar(
                 CODES.map(|code| handled.with_label_values(&[kind, service, name, code])),
             ),
             handling: handling
@@ -169,12 +169,12 @@ pub fn methods(new: &Registered<'_>, has_extensive: bool) -> Vec<GrpcMethod> {
     Rpc::ALL.iter().map(method).collect()
 }
 
-/// Makes each scrape update the total of ranges, which counts `Range` calls and the ranges in transactions.
-pub(crate) fn export_range_total(node: &Node, methods: &[GrpcMethod]) {
+/// Updates the range total on every scrape. It counts `Range` calls and the ranges in transactions.
+pub(crate) fn export_range_total(node: &Node, methods: &[MethodMetrics]) {
     let calls = [Rpc::Range, Rpc::RangeStream].map(|rpc| methods[rpc as usize].clone());
     let reader = node.reader().clone();
     node.metrics().refresh_with(move |metrics| {
-        let calls: u64 = calls.iter().map(GrpcMethod::succeeded).sum();
+        let calls: u64 = calls.iter().map(MethodMetrics::succeeded).sum();
         let in_txns = reader.view().operations.ranges + metrics.reads.lock().ranges;
         holdfast_store::metrics::advance(&metrics.ranges, calls + in_txns);
     });
@@ -192,7 +192,7 @@ mod tests {
         let codes = || method.handled.each_ref().map(IntCounter::get);
         let mut call = method.begin();
         assert_eq!((method.started.get(), codes().iter().sum()), (1, 0));
-        call.ended(Code::OutOfRange);
+        call.finish(Code::OutOfRange);
         drop(call);
         assert_eq!(codes()[Code::OutOfRange as usize], 1);
         let streaming = method.begin().into_owned();
@@ -211,7 +211,7 @@ mod tests {
         }
     }
 
-    /// The names in the alerting rules that the etcd project publishes.
+    /// The metrics used by the alerting rules that the etcd project publishes.
     const ALERTED: &[&str] = &[
         "etcd_server_has_leader",
         "etcd_server_leader_changes_seen_total",
@@ -254,7 +254,7 @@ mod tests {
         let mut call = put.begin();
         put.received(10);
         put.sent(20);
-        call.ended(Code::InvalidArgument);
+        call.finish(Code::InvalidArgument);
 
         let text = metrics.render();
         assert!(text.contains(&format!("{started} 1\n")));

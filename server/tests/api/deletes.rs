@@ -484,7 +484,7 @@ fn etcd_clients_cannot_use_the_lease_of_an_event() {
     for call in ["lease/keepalive", "lease/revoke", "lease/grant"] {
         let rejected = call_gateway(call, &lease);
         assert_eq!(rejected.status, 403, "{call} {lease}: {rejected:?}");
-        assert!(rejected.body.contains("belong to the resource API here"));
+        assert!(rejected.body.contains("belong to the Kubernetes API here"));
     }
     api.read(&format!("{events}/leased"));
 

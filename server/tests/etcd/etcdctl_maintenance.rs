@@ -146,11 +146,11 @@ async fn downgrade_is_rejected_with_an_alternative() {
         let rejected = etcdctl(&node, &["downgrade", action, "3.6"]).await;
         let rejected = rejected.unwrap_err();
         assert!(
-            rejected.contains("does not become an older etcd"),
+            rejected.contains("cannot be downgraded to an older etcd"),
             "{rejected}"
         );
         assert!(
-            rejected.contains("can go back to an older Holdfast"),
+            rejected.contains("can be rolled back to an older Holdfast"),
             "{rejected}"
         );
     }

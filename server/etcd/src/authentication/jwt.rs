@@ -1,4 +1,4 @@
-//! Signed tokens (`--auth-token=jwt,...`): JSON Web Tokens of the same form as etcd's, so each accepts the other's.
+//! JSON Web Tokens (`--auth-token=jwt,...`). The format is etcd's, so each server accepts the other's tokens.
 
 use std::fs;
 use std::time::Duration;
@@ -11,25 +11,25 @@ use serde_json::{Value, json};
 
 use crate::duration::parse_duration;
 
-/// How long a token lives if the settings do not say so.
-const LIFETIME: Duration = Duration::from_secs(300);
+/// The lifetime of a token unless the `ttl` option is set.
+const DEFAULT_TTL: Duration = Duration::from_secs(300);
 
-enum Check {
+enum VerificationKey {
     Secret(hmac::Key),
     Public(PublicKey),
 }
 
-/// Makes and checks signed tokens.
+/// Signs and verifies tokens.
 pub struct Signer {
     method: String,
-    /// None if there is a secret. Or there is only a public key: then tokens are made elsewhere.
+    /// `None` for HMAC, and if only a public key is configured, in which case tokens are issued elsewhere.
     private: Option<PrivateKey>,
-    check: Check,
+    verification_key: VerificationKey,
     lifetime: Duration,
 }
 
 impl Signer {
-    /// Reads the options of `--auth-token` behind `jwt`. The error says what is wrong with them.
+    /// Creates a signer from the options that follow `jwt` in `--auth-token`.
     pub(super) fn new(options: &[(&str, &str)]) -> Result<Self, String> {
         let option = |wanted| {
             let mut found = options.iter().filter(|(name, _)| *name == wanted);
@@ -54,89 +54,89 @@ impl Signer {
             Some(ttl) => {
                 parse_duration(ttl).ok_or_else(|| format!("its ttl {ttl:?} is not a duration"))?
             }
-            None => LIFETIME,
+            None => DEFAULT_TTL,
         };
-        let (private, check) = match method {
+        let (private, verification_key) = match method {
             Method::Hmac(algorithm) => {
                 let secret = private.filter(|secret| !secret.is_empty());
                 let secret = secret.ok_or("it needs a priv-key: the file with the secret")?;
-                (None, Check::Secret(hmac::Key::new(algorithm, &secret)))
+                (None, VerificationKey::Secret(hmac::Key::new(algorithm, &secret)))
             }
             _ => {
                 let private = private
                     .map(|pem| PrivateKey::read_for(name, &pem))
                     .transpose();
                 let private =
-                    private.map_err(|why| format!("its priv-key cannot be used: {why}"))?;
-                let fitting = |pem: Vec<u8>| {
+                    private.map_err(|reason| format!("its priv-key cannot be used: {reason}"))?;
+                let parse_public_key = |pem: Vec<u8>| {
                     let key = PublicKey::read_all(&pem)
                         .into_iter()
                         .find(|key| key.fits(method));
                     key.ok_or("its pub-key has no key in PEM format for its sign-method")
                 };
-                let key = match (&private, public.map(fitting).transpose()?) {
+                let key = match (&private, public.map(parse_public_key).transpose()?) {
                     (Some(private), Some(public)) if private.public.id != public.id => {
-                        return Err("its pub-key and priv-key do not belong together".to_owned());
+                        return Err("its pub-key and priv-key do not match".to_owned());
                     }
                     (Some(private), _) => private.public.clone(),
                     (None, Some(public)) => public,
                     (None, None) => return Err("it needs a priv-key or a pub-key".to_owned()),
                 };
-                (private, Check::Public(key))
+                (private, VerificationKey::Public(key))
             }
         };
         Ok(Self {
             method: name.to_owned(),
             private,
-            check,
+            verification_key,
             lifetime,
         })
     }
 
-    /// A token for a user whose password was checked at a revision; none if there is only a public key. `now` is the
-    /// time since 1970.
+    /// Issues a token for a user whose password was verified at auth revision `revision`. Returns `None` if only a
+    /// public key is configured. `now` is the time since the Unix epoch.
     pub(crate) fn sign(&self, user: &str, revision: u64, now: Duration) -> Option<String> {
-        let ends = (now + self.lifetime).as_secs();
-        let claims = json!({"username": user, "revision": revision, "exp": ends});
+        let expires = (now + self.lifetime).as_secs();
+        let claims = json!({"username": user, "revision": revision, "exp": expires});
         jwt::write(
             &json!({"alg": self.method, "typ": "JWT"}),
             &claims,
-            |message| match &self.check {
-                Check::Secret(key) => Some(hmac::sign(key, message).as_ref().to_vec()),
-                Check::Public(_) => self.private.as_ref()?.signature(message),
+            |message| match &self.verification_key {
+                VerificationKey::Secret(key) => Some(hmac::sign(key, message).as_ref().to_vec()),
+                VerificationKey::Public(_) => self.private.as_ref()?.signature(message),
             },
         )
     }
 
-    /// What a token says; none if it is not valid, or is over.
-    pub(crate) fn check(&self, token: &str, now: Duration) -> Option<Claims> {
-        // The token does not choose how it is checked.
+    /// Returns the claims of a token, or `None` if it is invalid or has expired.
+    pub(crate) fn verify(&self, token: &str, now: Duration) -> Option<Claims> {
+        // The token must not be able to choose the algorithm.
         let token = <Token>::read(token).filter(|token| token.method() == self.method)?;
-        let is_signed = match &self.check {
-            Check::Secret(key) => {
+        let is_signed = match &self.verification_key {
+            VerificationKey::Secret(key) => {
                 hmac::verify(key, token.message.as_bytes(), &token.signature).is_ok()
             }
-            Check::Public(key) => key.has_signed(&token),
+            VerificationKey::Public(key) => key.has_signed(&token),
         };
         let claims = is_signed.then_some(token.claims)?;
         let now = now.as_secs_f64();
-        // As in etcd, both times may be missing.
+        // As in etcd, `nbf` and `exp` are optional.
         let time = |name: &str| match &claims[name] {
             Value::Null => Some(None),
             time => time.as_f64().map(Some),
         };
-        if time("nbf")?.is_some_and(|begins| now < begins) {
+        if time("nbf")?.is_some_and(|not_before| now < not_before) {
             return None;
         }
-        let left = match time("exp")? {
-            Some(ends) if now < ends => Some(Duration::try_from_secs_f64(ends - now).ok()?),
+        let remaining = match time("exp")? {
+            Some(expires) if now < expires => Some(Duration::try_from_secs_f64(expires - now).ok()?),
             Some(_) => return None,
             None => None,
         };
         Some(Claims {
             user: claims["username"].as_str()?.to_owned(),
             revision: claims["revision"].as_u64()?,
-            left,
+            left: remaining,
         })
     }
 }
@@ -155,8 +155,8 @@ mod tests {
 
     const NOW: Duration = Duration::from_secs(1_800_000_000);
 
-    fn write(folder: &Path, name: &str, text: &str) -> PathBuf {
-        let path = folder.join(name);
+    fn write(dir: &Path, name: &str, text: &str) -> PathBuf {
+        let path = dir.join(name);
         fs::write(&path, text).unwrap();
         path
     }
@@ -169,25 +169,25 @@ mod tests {
         Signer::new(&options)
     }
 
-    /// Signs with the private key, and checks with each form of the public key.
+    /// Signs with the private key, and verifies with each form of the public key.
     fn round_trip(method: &str, private: &Path, publics: &[&Path]) {
         let method = ("sign-method", Path::new(method));
-        let own = signer(&[method, ("priv-key", private)]).unwrap();
-        let token = own.sign("ann", 7, NOW).unwrap();
+        let issuer = signer(&[method, ("priv-key", private)]).unwrap();
+        let token = issuer.sign("ann", 7, NOW).unwrap();
         let expected = Claims {
             user: "ann".to_owned(),
             revision: 7,
-            left: Some(LIFETIME),
+            left: Some(DEFAULT_TTL),
         };
-        assert_eq!(own.check(&token, NOW).as_ref(), Some(&expected));
+        assert_eq!(issuer.verify(&token, NOW).as_ref(), Some(&expected));
         for public in publics {
             let both = [method, ("priv-key", private), ("pub-key", public)];
             assert!(signer(&both).is_ok(), "{public:?}");
-            let checks = signer(&[method, ("pub-key", public)]).unwrap();
-            assert_eq!(checks.check(&token, NOW).as_ref(), Some(&expected));
-            assert_eq!(checks.sign("ann", 7, NOW), None);
+            let verifier = signer(&[method, ("pub-key", public)]).unwrap();
+            assert_eq!(verifier.verify(&token, NOW).as_ref(), Some(&expected));
+            assert_eq!(verifier.sign("ann", 7, NOW), None);
         }
-        assert_eq!(own.check(&token, NOW + LIFETIME), None, "it is over");
+        assert_eq!(issuer.verify(&token, NOW + DEFAULT_TTL), None, "the token should have expired");
         let (message, signature) = token.rsplit_once('.').unwrap();
         let (header, claims) = message.split_once('.').unwrap();
         let root = URL_SAFE_NO_PAD.encode(r#"{"username":"root","revision":7}"#);
@@ -200,14 +200,14 @@ mod tests {
             message.to_owned(),
             String::new(),
         ] {
-            assert_eq!(own.check(&forged, NOW), None, "{forged}");
+            assert_eq!(issuer.verify(&forged, NOW), None, "{forged}");
         }
     }
 
     #[test]
-    fn tokens_of_all_kinds_of_keys_are_checked_and_forged_ones_are_refused() {
-        let folder = tempfile::tempdir().unwrap();
-        let folder = folder.path();
+    fn all_key_types_verify_tokens_and_reject_forgeries() {
+        let dir = tempfile::tempdir().unwrap();
+        let dir = dir.path();
         for (method, algorithm) in [
             ("ES256", &PKCS_ECDSA_P256_SHA256),
             ("ES384", &PKCS_ECDSA_P384_SHA384),
@@ -215,18 +215,18 @@ mod tests {
         ] {
             let pair = KeyPair::generate_for(algorithm).unwrap();
             let certificate = CertificateParams::default().self_signed(&pair).unwrap();
-            let private = write(folder, "private.pem", &pair.serialize_pem());
-            let public = write(folder, "public.pem", &pair.public_key_pem());
-            let certificate = write(folder, "certificate.pem", &certificate.pem());
+            let private = write(dir, "private.pem", &pair.serialize_pem());
+            let public = write(dir, "public.pem", &pair.public_key_pem());
+            let certificate = write(dir, "certificate.pem", &certificate.pem());
             round_trip(method, &private, &[&public, &certificate]);
         }
         let private = write(
-            folder,
+            dir,
             "rsa.pem",
             holdfast_testkit::certificates::RSA_TEST_KEY,
         );
         let public = write(
-            folder,
+            dir,
             "rsa_public.pem",
             holdfast_testkit::certificates::RSA_TEST_PUBLIC,
         );
@@ -234,27 +234,27 @@ mod tests {
             round_trip(method, &private, &[&public]);
         }
         let old = write(
-            folder,
+            dir,
             "ec.pem",
             holdfast_testkit::certificates::EC_TEST_KEY,
         );
         round_trip("ES256", &old, &[]);
-        let secret = write(folder, "secret", "a long secret that only the servers know");
+        let secret = write(dir, "secret", "a long secret that only the servers know");
         for method in ["HS256", "HS384", "HS512"] {
             round_trip(method, &secret, &[]);
         }
     }
 
     #[test]
-    fn wrong_options_are_refused_with_a_reason() {
-        let folder = tempfile::tempdir().unwrap();
+    fn invalid_options_are_rejected_with_a_reason() {
+        let dir = tempfile::tempdir().unwrap();
         let private = write(
-            folder.path(),
+            dir.path(),
             "rsa.pem",
             holdfast_testkit::certificates::RSA_TEST_KEY,
         );
         let other = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
-        let other = write(folder.path(), "other.pem", &other.public_key_pem());
+        let other = write(dir.path(), "other.pem", &other.public_key_pem());
         let path = private.to_str().unwrap();
         let cases: [(&[(&str, &str)], &str); 8] = [
             (&[("priv-key", path)], "its sign-method is \"\""),

@@ -1,10 +1,9 @@
-//! Who a client is: the user that its token or its certificate stands for.
+//! Authentication: maps a client's token or certificate to a user.
 //!
-//! - `passwords`: hashes and checks passwords, away from the threads that serve.
-//! - `sessions`: tokens that the log has told every member; `jwt`: signed tokens, which no member must remember.
+//! Simple tokens are replicated through the Raft log to every member. JWTs are stateless.
 
 mod jwt;
-mod passwords;
+mod password_hasher;
 
 use std::io;
 use std::sync::{Arc, OnceLock};
@@ -17,22 +16,22 @@ use holdfast_store::raft::node::Node;
 use http::HeaderValue;
 use jwt::Signer;
 use parking_lot::Mutex;
-pub(crate) use passwords::Passwords;
+pub(crate) use password_hasher::PasswordHasher;
 
-/// Which tokens there are (`--auth-token`).
-pub enum Tokens {
-    /// None: users log in by certificate.
-    Off,
-    /// Random ones, which every member remembers.
+/// The token provider (`--auth-token`).
+pub enum TokenProvider {
+    /// No tokens: users authenticate with client certificates.
+    Disabled,
+    /// Random tokens, which every member stores.
     Simple,
-    /// Signed ones.
-    Signed(Box<Signer>),
+    /// JSON Web Tokens.
+    Jwt(Box<Signer>),
 }
 
-impl Tokens {
-    /// Reads the value of the flag. The error says what is wrong with it.
-    pub fn new(text: &str) -> Result<Self, String> {
-        let mut parts = text.split(',');
+impl TokenProvider {
+    /// Parses the value of `--auth-token`.
+    pub fn parse(spec: &str) -> Result<Self, String> {
+        let mut parts = spec.split(',');
         let kind = parts.next().unwrap_or_default();
         let mut options: Vec<(&str, &str)> = Vec::new();
         for part in parts {
@@ -49,10 +48,10 @@ impl Tokens {
             options.push((name, value));
         }
         match kind {
-            "" => Ok(Self::Off),
+            "" => Ok(Self::Disabled),
             "simple" => Ok(Self::Simple),
             "jwt" => match Signer::new(&options) {
-                Ok(signer) => Ok(Self::Signed(Box::new(signer))),
+                Ok(signer) => Ok(Self::Jwt(Box::new(signer))),
                 Err(reason) => Err(format!("--auth-token=jwt cannot be used: {reason}")),
             },
             other => Err(format!(
@@ -62,23 +61,23 @@ impl Tokens {
     }
 }
 
-/// What clients log in with.
-pub struct Login {
-    pub(crate) tokens: Tokens,
-    pub(crate) passwords: Passwords,
+/// Authenticates clients by token, certificate or password.
+pub struct Authenticator {
+    pub(crate) token_provider: TokenProvider,
+    pub(crate) password_hasher: PasswordHasher,
 }
 
-impl Login {
-    /// Starts the threads for passwords.
-    pub fn start(tokens: Tokens, bcrypt_cost: u32) -> io::Result<Self> {
+impl Authenticator {
+    /// Creates an authenticator and starts its password hashing threads.
+    pub fn start(token_provider: TokenProvider, bcrypt_cost: u32) -> io::Result<Self> {
         Ok(Self {
-            tokens,
-            passwords: Passwords::start(bcrypt_cost)?,
+            token_provider,
+            password_hasher: PasswordHasher::start(bcrypt_cost)?,
         })
     }
 
-    /// Who sends a request with this token, which may stand after the word `Bearer`. None if the token is not known here;
-    /// another member may know it already.
+    /// Identifies the caller of a request. The token may have a `Bearer` prefix. Returns `None` for a simple token that
+    /// this member does not know, although another member may already have applied it.
     pub(crate) fn caller(
         &self,
         node: &Node,
@@ -89,61 +88,61 @@ impl Login {
             let name = peer.user.clone();
             return Some(name.map_or(Caller::Nobody, Caller::Certificate));
         };
-        if let Some(session) = ConnectionAuth::of(peer).last_login.of(token) {
+        if let Some(session) = ConnectionAuth::for_peer(peer).token_cache.get(token) {
             return Some(Caller::Session(session));
         }
         let bytes = token.as_bytes();
         let bytes = bytes.strip_prefix(b"Bearer ").unwrap_or(bytes);
-        let session = match &self.tokens {
-            Tokens::Off => None,
-            Tokens::Simple => Some(node.sessions().find(bytes)?),
-            Tokens::Signed(signer) => {
+        let session = match &self.token_provider {
+            TokenProvider::Disabled => None,
+            TokenProvider::Simple => Some(node.sessions().find(bytes)?),
+            TokenProvider::Jwt(signer) => {
                 let token = std::str::from_utf8(bytes).ok();
-                let claims = token.and_then(|token| signer.check(token, wall(node)));
+                let claims = token.and_then(|token| signer.verify(token, unix_time(node)));
                 claims.map(|claims| Arc::new(Session::signed(claims, node.now())))
             }
         };
         let Some(session) = session else {
             return Some(Caller::Stranger);
         };
-        ConnectionAuth::of(peer).last_login.set(token, &session);
+        ConnectionAuth::for_peer(peer).token_cache.set(token, &session);
         Some(Caller::Session(session))
     }
 }
 
-/// The time since 1970.
-pub(crate) fn wall(node: &Node) -> Duration {
+/// Returns the time since the Unix epoch.
+pub(crate) fn unix_time(node: &Node) -> Duration {
     Duration::from_millis(node.wall_ms())
 }
 
-/// The token that a connection used last, so that it need not be looked up or verified for each request.
+/// The most recent token of a connection, cached to avoid a lookup or a signature check on every request.
 #[derive(Clone, Debug, Default)]
-pub struct LastLogin(Arc<Mutex<Option<LoggedIn>>>);
+pub struct TokenCache(Arc<Mutex<Option<CachedToken>>>);
 
 /// The credentials that are cached for one connection.
 #[derive(Default)]
 pub struct ConnectionAuth {
-    last_login: LastLogin,
+    token_cache: TokenCache,
     subject: OnceLock<Option<Holder>>,
 }
 
 impl ConnectionAuth {
-    fn of(peer: &Peer) -> &Self {
+    fn for_peer(peer: &Peer) -> &Self {
         peer.state(Self::default)
     }
 
     /// The subject of the client certificate, which need not be trusted.
     pub fn subject(peer: &Peer) -> Option<&Holder> {
         let parse = || Holder::of(&peer.shown.as_ref()?.certificate);
-        Self::of(peer).subject.get_or_init(parse).as_ref()
+        Self::for_peer(peer).subject.get_or_init(parse).as_ref()
     }
 }
 
-/// A token, and whose it is.
-type LoggedIn = (HeaderValue, Arc<Session>);
+/// A token and its session.
+type CachedToken = (HeaderValue, Arc<Session>);
 
-impl LastLogin {
-    fn of(&self, token: &HeaderValue) -> Option<Arc<Session>> {
+impl TokenCache {
+    fn get(&self, token: &HeaderValue) -> Option<Arc<Session>> {
         let last = self.0.lock();
         let (_, session) = last.as_ref().filter(|(known, _)| known == token)?;
         Some(session.clone())
@@ -161,18 +160,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kinds_of_tokens_are_read_as_in_etcd() {
-        assert!(matches!(Tokens::new(""), Ok(Tokens::Off)));
-        assert!(matches!(Tokens::new("simple"), Ok(Tokens::Simple)));
-        for (text, reason) in [
+    fn auth_token_flag_is_parsed_as_in_etcd() {
+        assert!(matches!(TokenProvider::parse(""), Ok(TokenProvider::Disabled)));
+        assert!(matches!(TokenProvider::parse("simple"), Ok(TokenProvider::Simple)));
+        for (spec, reason) in [
             ("secret", "it must be simple, jwt"),
             ("jwt", "its sign-method is \"\""),
             ("jwt,sign-method", "where it needs name=value"),
             ("jwt,priv-key=a=b", "where it needs name=value"),
             ("jwt,ttl=1m,ttl=2m", "the option ttl twice"),
         ] {
-            let error = Tokens::new(text).err().unwrap();
-            assert!(error.contains(reason), "{text}: {error}");
+            let error = TokenProvider::parse(spec).err().unwrap();
+            assert!(error.contains(reason), "{spec}: {error}");
         }
     }
 }

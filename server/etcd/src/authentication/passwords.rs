@@ -1,7 +1,7 @@
-//! Hashes and checks passwords. This is slow on purpose, so it runs on threads of its own, behind everything else.
+//! Hashes and verifies passwords. bcrypt is slow by design, so it runs on dedicated low-priority threads.
 //!
-//! Clients take turns: the addresses, and within each address its connections. So however many passwords one of them
-//! sends, the others wait for a few of them only.
+//! Scheduling is fair between IP addresses, and between the connections of each address. However many passwords one
+//! client sends, the others wait for only a few of them.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -14,28 +14,28 @@ use holdfast_store::types::CallError;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};
 
-/// How many passwords of one connection may wait. One more is refused.
-const MOST_WAITING: usize = 100;
+/// The maximum number of pending passwords per connection. Further requests are rejected.
+const MAX_PENDING_PER_CONNECTION: usize = 100;
 
-/// As for Go's library.
+/// The default of Go's bcrypt package.
 const DEFAULT_COST: u32 = 10;
 
-/// How much later than others these threads get a processor.
+/// The nice value of the hashing threads.
 const NICE: i32 = 10;
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// The way to the threads. They end with it.
-pub(crate) struct Passwords {
+/// A handle to the hashing threads, which exit when it is dropped.
+pub(crate) struct PasswordHasher {
     jobs: Sender<Job>,
-    /// A place for each thread: who has none waits here, where places are given in the order of the requests.
+    /// One permit per thread, granted in FIFO order.
     free: Arc<Semaphore>,
     clients: Clients,
     cost: u32,
 }
 
-impl Passwords {
-    /// Starts a thread for every second processor.
+impl PasswordHasher {
+    /// Starts one thread per two CPUs.
     pub(super) fn start(cost: u32) -> io::Result<Self> {
         let cost = if (4..=31).contains(&cost) {
             cost
@@ -58,7 +58,7 @@ impl Passwords {
             let queue = queue.clone();
             let work = move || {
                 if let Err(error) = rustix::process::nice(NICE) {
-                    tracing::warn!(%error, "passwords are checked at normal priority");
+                    tracing::warn!(%error, "failed to lower the priority of password hashing");
                 }
                 while let Some(job) = next(&queue) {
                     job();
@@ -72,14 +72,14 @@ impl Passwords {
             jobs,
             free: Arc::new(Semaphore::new(threads)),
             clients: Clients {
-                at_once: threads,
+                max_concurrent: threads,
                 waiting: Mutex::default(),
             },
             cost,
         })
     }
 
-    /// Hashes a password that `client` sent. It may have 72 bytes.
+    /// Hashes a password of at most 72 bytes on behalf of `client`.
     pub(crate) async fn hash(
         &self,
         client: SocketAddr,
@@ -87,7 +87,7 @@ impl Passwords {
     ) -> Result<String, CallError> {
         let cost = self.cost;
         let hashed = self.run(client, move || {
-            // As Go writes them.
+            // Version 2a is what Go writes.
             let hashed = bcrypt::hash_with_result(password, cost)?;
             Ok::<_, BcryptError>(hashed.format_for_version(Version::TwoA))
         });
@@ -97,15 +97,15 @@ impl Passwords {
         })
     }
 
-    /// Whether a password that `client` sent has this hash.
-    pub(crate) async fn check(
+    /// Returns whether `password` matches `hash`, on behalf of `client`.
+    pub(crate) async fn verify(
         &self,
         client: SocketAddr,
         password: Box<[u8]>,
         hash: String,
     ) -> Result<bool, CallError> {
-        let is_right = move || bcrypt::verify(password, &hash).unwrap_or(false);
-        self.run(client, is_right).await
+        let is_valid = move || bcrypt::verify(password, &hash).unwrap_or(false);
+        self.run(client, is_valid).await
     }
 
     async fn run<T: Send + 'static>(
@@ -114,83 +114,83 @@ impl Passwords {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, CallError> {
         let connection = self.clients.join((client.ip(), Some(client.port())));
-        if connection.number > MOST_WAITING {
+        if connection.pending > MAX_PENDING_PER_CONNECTION {
             return Err(CallError::TooManyRequests);
         }
         let address = self.clients.join((client.ip(), None));
-        // Whoever has a turn keeps it until the end. No semaphore here is ever closed.
-        let _turns = (
-            connection.turns.acquire().await,
-            address.turns.acquire().await,
+        // The permits are held until the job completes. These semaphores are never closed.
+        let _permits = (
+            connection.permits.acquire().await,
+            address.permits.acquire().await,
         );
-        let place = self.free.clone().acquire_owned().await;
-        let (reply, answer) = oneshot::channel();
+        let permit = self.free.clone().acquire_owned().await;
+        let (reply, receiver) = oneshot::channel();
         let job = Box::new(move || {
-            // The client may have left meanwhile.
+            // The client may have disconnected in the meantime.
             if !reply.is_closed() {
                 let _ = reply.send(work());
             }
-            // The thread is busy until here, even if nobody waits any more.
-            drop(place);
+            // The thread is busy up to this point, even if the request was canceled.
+            drop(permit);
         });
         self.jobs.send(job).map_err(|_| CallError::Stopped)?;
-        answer.await.map_err(|_| CallError::Stopped)
+        receiver.await.map_err(|_| CallError::Stopped)
     }
 }
 
-/// Waits for a job; none once nobody can send any more.
+/// Waits for the next job. Returns `None` once the sender is dropped.
 fn next(queue: &Mutex<Receiver<Job>>) -> Option<Job> {
     queue.lock().recv().ok()
 }
 
-/// An address, or one of its connections by its port.
+/// An IP address, or one of its connections, identified by port.
 type Client = (IpAddr, Option<u16>);
 
-/// Those who wait for passwords.
+/// The clients with pending passwords.
 struct Clients {
-    /// How many passwords of one client may have their turn at once.
-    at_once: usize,
-    waiting: Mutex<HashMap<Client, Waiting>>,
+    /// The maximum number of passwords per client that compete for a thread.
+    max_concurrent: usize,
+    waiting: Mutex<HashMap<Client, ClientQueue>>,
 }
 
-/// What waits of one client.
-struct Waiting {
+/// The pending passwords of one client.
+struct ClientQueue {
     passwords: usize,
-    turns: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
-/// One password among those of its client.
-struct Place<'a> {
+/// Counts one password as pending for its client until dropped.
+struct Ticket<'a> {
     clients: &'a Clients,
     client: Client,
-    /// How many the client has now, with this one.
-    number: usize,
-    turns: Arc<Semaphore>,
+    /// The number of pending passwords of the client, including this one.
+    pending: usize,
+    permits: Arc<Semaphore>,
 }
 
 impl Clients {
-    fn join(&self, client: Client) -> Place<'_> {
+    fn join(&self, client: Client) -> Ticket<'_> {
         let mut waiting = self.waiting.lock();
-        let own = waiting.entry(client).or_insert_with(|| Waiting {
+        let queue = waiting.entry(client).or_insert_with(|| ClientQueue {
             passwords: 0,
-            turns: Arc::new(Semaphore::new(self.at_once)),
+            permits: Arc::new(Semaphore::new(self.max_concurrent)),
         });
-        own.passwords += 1;
-        Place {
+        queue.passwords += 1;
+        Ticket {
             clients: self,
             client,
-            number: own.passwords,
-            turns: own.turns.clone(),
+            pending: queue.passwords,
+            permits: queue.permits.clone(),
         }
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for Ticket<'_> {
     fn drop(&mut self) {
         let mut waiting = self.clients.waiting.lock();
-        if let Some(own) = waiting.get_mut(&self.client) {
-            own.passwords -= 1;
-            if own.passwords == 0 {
+        if let Some(queue) = waiting.get_mut(&self.client) {
+            queue.passwords -= 1;
+            if queue.passwords == 0 {
                 waiting.remove(&self.client);
             }
         }
@@ -209,41 +209,41 @@ mod tests {
 
     #[tokio::test]
     async fn passwords_are_hashed_and_checked() {
-        let passwords = Passwords::start(4).unwrap();
+        let passwords = PasswordHasher::start(4).unwrap();
         let hash = passwords.hash(CLIENT, "secret".to_owned()).await.unwrap();
         assert!(hash.starts_with("$2a$04$"), "{hash}");
         for (password, expected) in [("secret", true), ("Secret", false), ("", false)] {
-            let is_right = passwords.check(CLIENT, password.as_bytes().into(), hash.clone());
-            assert_eq!(is_right.await, Ok(expected));
+            let is_valid = passwords.verify(CLIENT, password.as_bytes().into(), hash.clone());
+            assert_eq!(is_valid.await, Ok(expected));
         }
-        let broken = passwords.check(CLIENT, (*b"secret").into(), "no hash".to_owned());
+        let broken = passwords.verify(CLIENT, (*b"secret").into(), "no hash".to_owned());
         assert_eq!(broken.await, Ok(false));
     }
 
     #[tokio::test]
-    async fn addresses_and_their_connections_take_turns_and_too_many_of_one_are_refused() {
-        let passwords = Passwords::with_threads(1, 4).unwrap();
+    async fn clients_are_scheduled_fairly_and_floods_are_rejected() {
+        let passwords = PasswordHasher::with_threads(1, 4).unwrap();
         let done = Arc::new(Mutex::new(Vec::new()));
-        let ask = |name: &'static str, client: &'static str| {
+        let submit = |name: &'static str, client: &'static str| {
             let done = done.clone();
             passwords.run(client.parse().unwrap(), move || done.lock().push(name))
         };
-        // This one keeps the thread busy until all others wait.
+        // This job blocks the thread until all others are queued.
         let (go, wait) = channel::<()>();
         let first = passwords.run("10.0.0.1:1".parse().unwrap(), move || wait.recv().is_ok());
-        let flood = join_all((1..MOST_WAITING).map(|_| ask("flood", "10.0.0.1:1")));
+        let flood = join_all((1..MAX_PENDING_PER_CONNECTION).map(|_| submit("flood", "10.0.0.1:1")));
         let last = async {
-            let refused = ask("flood", "10.0.0.1:1").await;
-            assert_eq!(refused, Err(CallError::TooManyRequests));
+            let rejected = submit("flood", "10.0.0.1:1").await;
+            assert_eq!(rejected, Err(CallError::TooManyRequests));
             go.send(()).unwrap();
         };
-        let neighbour = ask("neighbour", "10.0.0.1:2");
-        let other = ask("other", "10.0.0.2:1");
+        let neighbour = submit("neighbour", "10.0.0.1:2");
+        let other = submit("other", "10.0.0.2:1");
         let (first, ..) = tokio::join!(biased; first, flood, neighbour, other, last);
         assert_eq!(first, Ok(true));
         let done = done.lock();
         assert_eq!(done[..3], ["other", "neighbour", "flood"]);
-        assert_eq!(done.len(), MOST_WAITING + 1);
+        assert_eq!(done.len(), MAX_PENDING_PER_CONNECTION + 1);
         assert!(passwords.clients.waiting.lock().is_empty());
     }
 }

@@ -1,4 +1,4 @@
-//! Who may call over HTTP: the host names that requests may carry, and the origins whose pages may call from a browser.
+//! HTTP access control: the host whitelist and CORS.
 
 use http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN, HOST,
@@ -6,9 +6,9 @@ use http::header::{
 };
 use http::{Request, Response};
 
-/// The settings `--cors` and `--host-whitelist`.
+/// Enforces `--cors` and `--host-whitelist`.
 #[derive(Clone, Debug)]
-pub struct Access {
+pub struct AccessController {
     origins: Allowed,
     hosts: Allowed,
 }
@@ -16,7 +16,7 @@ pub struct Access {
 #[derive(Clone, Debug)]
 enum Allowed {
     All,
-    These(Vec<String>),
+    Only(Vec<String>),
 }
 
 impl Allowed {
@@ -24,23 +24,23 @@ impl Allowed {
         if list.iter().any(|entry| entry == "*") {
             Self::All
         } else {
-            Self::These(list.to_vec())
+            Self::Only(list.to_vec())
         }
     }
 
-    fn has(&self, entry: &str) -> bool {
+    fn contains(&self, entry: &str) -> bool {
         match self {
             Self::All => true,
-            Self::These(list) => list.iter().any(|allowed| allowed == entry),
+            Self::Only(list) => list.iter().any(|allowed| allowed == entry),
         }
     }
 }
 
-impl Access {
-    /// Access for the origins and host names of these lists; `*` means all.
+impl AccessController {
+    /// Allows the given origins and host names. `*` allows all.
     ///
-    /// As in etcd, no host names mean all of them. But no origins mean none: else any page that somebody opens could
-    /// write to the store.
+    /// As in etcd, an empty host list allows all hosts. An empty origin list allows no origin, because any web page
+    /// that a user opens could otherwise write to the store.
     pub fn new(origins: &[String], hosts: &[String]) -> Self {
         Self {
             origins: Allowed::new(origins),
@@ -51,25 +51,25 @@ impl Access {
         }
     }
 
-    /// The host name of a request if it is not one of those allowed.
-    pub(super) fn foreign_host<'a, B>(&self, request: &'a Request<B>) -> Option<&'a str> {
+    /// Returns the request's host name if it is not allowed.
+    pub(super) fn disallowed_host<'a, B>(&self, request: &'a Request<B>) -> Option<&'a str> {
         let host = host_name(request);
-        (!self.hosts.has(host)).then_some(host)
+        (!self.hosts.contains(host)).then_some(host)
     }
 
-    /// The origin of the web page that sent a request, if its pages may not call. Browsers name it with each POST, also
-    /// for a page that made its own name point to this node. Other programs name none.
-    pub(super) fn foreign_origin<'a>(&self, asked: &'a HeaderMap) -> Option<&'a str> {
-        let origin = asked.get(ORIGIN)?.to_str().unwrap_or_default();
-        (!self.origins.has(origin)).then_some(origin)
+    /// Returns the request's origin if it is not allowed. Browsers send `Origin` with every POST, even after DNS
+    /// rebinding. Other clients do not send it.
+    pub(super) fn disallowed_origin<'a>(&self, request_headers: &'a HeaderMap) -> Option<&'a str> {
+        let origin = request_headers.get(ORIGIN)?.to_str().unwrap_or_default();
+        (!self.origins.contains(origin)).then_some(origin)
     }
 
-    /// Adds the headers that browsers look for. `asked` has the headers of the request.
-    pub(super) fn tell_browsers<B>(&self, asked: &HeaderMap, response: &mut Response<B>) {
+    /// Adds CORS headers to `response` if the request's origin is allowed.
+    pub(super) fn add_cors_headers<B>(&self, request_headers: &HeaderMap, response: &mut Response<B>) {
         let origin = match &self.origins {
             Allowed::All => HeaderValue::from_static("*"),
-            these @ Allowed::These(_) => match asked.get(ORIGIN) {
-                Some(origin) if origin.to_str().is_ok_and(|text| these.has(text)) => origin.clone(),
+            only @ Allowed::Only(_) => match request_headers.get(ORIGIN) {
+                Some(origin) if origin.to_str().is_ok_and(|text| only.contains(text)) => origin.clone(),
                 _ => return,
             },
         };
@@ -86,7 +86,7 @@ impl Access {
     }
 }
 
-/// The host name without the port, and without the brackets that an IPv6 address has before a port.
+/// Returns the host name without the port. An IPv6 address that is followed by a port loses its brackets.
 fn host_name<B>(request: &Request<B>) -> &str {
     let given = request.headers().get(HOST);
     let host = match (given.map(HeaderValue::to_str), request.uri().authority()) {
@@ -115,7 +115,7 @@ mod tests {
 
     #[test]
     fn a_host_name_is_compared_without_its_port() {
-        let access = Access::new(&[], &list(&["example.com", "::1"]));
+        let access = AccessController::new(&[], &list(&["example.com", "::1"]));
         let table = [
             ("example.com", None),
             ("example.com:2379", None),
@@ -123,32 +123,32 @@ mod tests {
             ("evil.com:2379", Some("evil.com")),
             ("a.example.com", Some("a.example.com")),
         ];
-        for (host, foreign) in table {
+        for (host, disallowed) in table {
             let request = Request::get("/version")
                 .header(HOST, host)
                 .body(())
                 .unwrap();
-            assert_eq!(access.foreign_host(&request), foreign, "{host}");
+            assert_eq!(access.disallowed_host(&request), disallowed, "{host}");
         }
         let request = Request::get("http://evil.com/version").body(()).unwrap();
-        assert_eq!(access.foreign_host(&request), Some("evil.com"), "HTTP/2");
-        let all = Access::new(&[], &list(&["example.com", "*"]));
-        assert_eq!(all.foreign_host(&request), None);
+        assert_eq!(access.disallowed_host(&request), Some("evil.com"), "HTTP/2");
+        let all = AccessController::new(&[], &list(&["example.com", "*"]));
+        assert_eq!(all.disallowed_host(&request), None);
     }
 
     #[test]
-    fn the_answer_names_an_origin_only_if_it_is_allowed() {
-        let told = |origins: &[&str], origin: &'static str| {
-            let mut asked = HeaderMap::new();
-            asked.insert(ORIGIN, HeaderValue::from_static(origin));
+    fn cors_headers_are_set_only_for_allowed_origins() {
+        let allow_origin = |origins: &[&str], origin: &'static str| {
+            let mut request_headers = HeaderMap::new();
+            request_headers.insert(ORIGIN, HeaderValue::from_static(origin));
             let mut response = Response::new(());
-            Access::new(&list(origins), &[]).tell_browsers(&asked, &mut response);
-            let told = response.headers().get(ACCESS_CONTROL_ALLOW_ORIGIN);
-            told.map(|value| value.to_str().unwrap().to_owned())
+            AccessController::new(&list(origins), &[]).add_cors_headers(&request_headers, &mut response);
+            let allow_origin = response.headers().get(ACCESS_CONTROL_ALLOW_ORIGIN);
+            allow_origin.map(|value| value.to_str().unwrap().to_owned())
         };
-        assert_eq!(told(&["*"], "http://a").as_deref(), Some("*"));
-        assert_eq!(told(&[], "http://a"), None);
-        assert_eq!(told(&["http://a"], "http://a").as_deref(), Some("http://a"));
-        assert_eq!(told(&["http://a"], "http://b"), None);
+        assert_eq!(allow_origin(&["*"], "http://a").as_deref(), Some("*"));
+        assert_eq!(allow_origin(&[], "http://a"), None);
+        assert_eq!(allow_origin(&["http://a"], "http://a").as_deref(), Some("http://a"));
+        assert_eq!(allow_origin(&["http://a"], "http://b"), None);
     }
 }

@@ -1,47 +1,47 @@
-//! What the health endpoints conclude from a look at the node, in etcd's words.
+//! Evaluates the checks of `/health`, `/livez` and `/readyz`, with etcd's messages.
 
 use holdfast_proto::etcd::etcdserverpb::AlarmType;
 
-/// What a look at the node found. A read that was not asked for counts as good.
+/// The result of probing the node. A read that was skipped counts as successful.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Findings {
-    /// Alarms that are on, by etcd's names.
+pub(super) struct HealthState {
+    /// The names of the active alarms.
     pub(super) alarms: Vec<&'static str>,
     /// Whether a leader is known.
     pub(super) has_leader: bool,
-    /// Whether this member does not vote.
+    /// Whether this member is a learner.
     pub(super) is_learner: bool,
-    /// A read that needs the quorum.
+    /// The result of a linearizable read.
     pub(super) linearizable_read: Result<(), String>,
-    /// A read of this member's own state.
+    /// The result of a serializable read.
     pub(super) serializable_read: Result<(), String>,
 }
 
-/// Checks that are asked for together.
+/// A group of checks that share an endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Group {
-    /// Whether the process should be restarted.
+    /// Liveness: fails if the process should be restarted.
     Livez,
-    /// Whether it should get requests.
+    /// Readiness: fails if the member should not receive traffic.
     Readyz,
 }
 
-/// One check.
+/// A health check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Check {
-    /// No CORRUPT alarm is on.
+    /// No CORRUPT alarm is active.
     DataCorruption,
-    /// A read through the quorum works.
+    /// A linearizable read succeeds.
     LinearizableRead,
-    /// This member votes.
+    /// This member is a voter.
     NonLearner,
-    /// A local read works.
+    /// A serializable read succeeds.
     SerializableRead,
 }
 
 impl Group {
-    /// The group of a path's first part.
-    pub(super) fn named(name: &str) -> Option<Self> {
+    /// Parses the first segment of a path.
+    pub(super) fn from_name(name: &str) -> Option<Self> {
         match name {
             "livez" => Some(Self::Livez),
             "readyz" => Some(Self::Readyz),
@@ -49,7 +49,7 @@ impl Group {
         }
     }
 
-    /// Its path's first part.
+    /// The first segment of the group's paths.
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Livez => "livez",
@@ -57,7 +57,7 @@ impl Group {
         }
     }
 
-    /// Its checks, in the order of their names.
+    /// The group's checks, sorted by name.
     pub(super) fn checks(self) -> &'static [Check] {
         match self {
             Self::Livez => &[Check::SerializableRead],
@@ -70,7 +70,7 @@ impl Group {
         }
     }
 
-    /// Its check with this name.
+    /// Returns the group's check with this name.
     pub(super) fn check(self, name: &str) -> Option<Check> {
         self.checks()
             .iter()
@@ -80,7 +80,7 @@ impl Group {
 }
 
 impl Check {
-    /// Its name in paths, lines and metrics.
+    /// The name used in paths, responses and metrics.
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::DataCorruption => "data_corruption",
@@ -90,26 +90,26 @@ impl Check {
         }
     }
 
-    /// Whether it passes, or why not.
-    pub(super) fn judge(self, findings: &Findings) -> Result<(), String> {
-        let read = |outcome: &Result<(), String>| {
-            outcome
+    /// Evaluates the check. The error is the reason for the failure.
+    pub(super) fn evaluate(self, state: &HealthState) -> Result<(), String> {
+        let read = |result: &Result<(), String>| {
+            result
                 .clone()
                 .map_err(|error| format!("range error: {error}"))
         };
         match self {
-            Self::DataCorruption if findings.alarms.contains(&"CORRUPT") => {
+            Self::DataCorruption if state.alarms.contains(&"CORRUPT") => {
                 Err("alarm activated: CORRUPT".to_owned())
             }
-            Self::NonLearner if findings.is_learner => Err("not supported for learner".to_owned()),
+            Self::NonLearner if state.is_learner => Err("not supported for learner".to_owned()),
             Self::DataCorruption | Self::NonLearner => Ok(()),
-            Self::LinearizableRead => read(&findings.linearizable_read),
-            Self::SerializableRead => read(&findings.serializable_read),
+            Self::LinearizableRead => read(&state.linearizable_read),
+            Self::SerializableRead => read(&state.serializable_read),
         }
     }
 }
 
-/// What `/health` calls an alarm.
+/// Returns the name of an alarm in `/health` responses.
 pub(super) fn alarm_name(alarm: i32) -> &'static str {
     match AlarmType::try_from(alarm) {
         Ok(AlarmType::None) | Err(_) => "UNKNOWN",
@@ -117,24 +117,24 @@ pub(super) fn alarm_name(alarm: i32) -> &'static str {
     }
 }
 
-/// The body of `/health`, as a success or a failure.
-pub(super) fn verdict(
-    findings: &Findings,
+/// Returns the body of a `/health` response: `Ok` if healthy, `Err` otherwise.
+pub(super) fn health_body(
+    state: &HealthState,
     excluded_alarms: &[&str],
     is_serializable: bool,
 ) -> Result<String, String> {
     let read = if is_serializable {
-        &findings.serializable_read
+        &state.serializable_read
     } else {
-        &findings.linearizable_read
+        &state.linearizable_read
     };
-    let alarm = findings
+    let alarm = state
         .alarms
         .iter()
         .find(|alarm| !excluded_alarms.contains(alarm));
     let reason = match (alarm, read) {
         (Some(alarm), _) => format!("ALARM {alarm}"),
-        (None, _) if !is_serializable && !findings.has_leader => "RAFT NO LEADER".to_owned(),
+        (None, _) if !is_serializable && !state.has_leader => "RAFT NO LEADER".to_owned(),
         (None, Err(error)) => format!("RANGE ERROR:{error}"),
         (None, Ok(())) => return Ok(r#"{"health":"true","reason":""}"#.to_owned()),
     };
@@ -144,7 +144,7 @@ pub(super) fn verdict(
     ))
 }
 
-/// The values of a query parameter. Names of checks and alarms need no escaping, so nothing is unescaped.
+/// Returns the values of a query parameter. They are not percent-decoded, since check and alarm names need no escaping.
 pub(super) fn parameters<'a>(query: &'a str, name: &str) -> Vec<&'a str> {
     let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
     pairs
@@ -153,7 +153,7 @@ pub(super) fn parameters<'a>(query: &'a str, name: &str) -> Vec<&'a str> {
         .collect()
 }
 
-/// Whether a query names a parameter, with a value or without.
+/// Returns whether the query contains a parameter, with or without a value.
 pub(super) fn has_parameter(query: &str, name: &str) -> bool {
     query
         .split('&')
@@ -164,7 +164,7 @@ pub(super) fn has_parameter(query: &str, name: &str) -> bool {
 mod tests {
     use super::*;
 
-    const WELL: Findings = Findings {
+    const HEALTHY: HealthState = HealthState {
         alarms: Vec::new(),
         has_leader: true,
         is_learner: false,
@@ -175,58 +175,58 @@ mod tests {
     #[test]
     fn health_is_true_without_a_reason() {
         let body = r#"{"health":"true","reason":""}"#;
-        assert_eq!(verdict(&WELL, &[], false), Ok(body.to_owned()));
+        assert_eq!(health_body(&HEALTHY, &[], false), Ok(body.to_owned()));
     }
 
     #[test]
     fn health_fails_by_alarm_then_leader_then_read() {
-        let mut findings = Findings {
+        let mut state = HealthState {
             alarms: vec!["NOSPACE"],
             has_leader: false,
             linearizable_read: Err("etcdserver: request timed out".to_owned()),
-            ..WELL
+            ..HEALTHY
         };
-        let fails = |findings: &Findings, reason: &str| {
+        let fails = |state: &HealthState, reason: &str| {
             let body = format!(r#"{{"health":"false","reason":"{reason}"}}"#);
-            assert_eq!(verdict(findings, &[], false), Err(body));
+            assert_eq!(health_body(state, &[], false), Err(body));
         };
-        fails(&findings, "ALARM NOSPACE");
+        fails(&state, "ALARM NOSPACE");
         assert!(
-            verdict(&findings, &["NOSPACE"], true).is_ok(),
-            "neither leader nor quorum is asked"
+            health_body(&state, &["NOSPACE"], true).is_ok(),
+            "a serializable check needs neither leader nor quorum"
         );
-        findings.alarms.clear();
-        fails(&findings, "RAFT NO LEADER");
-        findings.has_leader = true;
-        fails(&findings, "RANGE ERROR:etcdserver: request timed out");
+        state.alarms.clear();
+        fails(&state, "RAFT NO LEADER");
+        state.has_leader = true;
+        fails(&state, "RANGE ERROR:etcdserver: request timed out");
     }
 
     #[test]
     fn readiness_ignores_a_full_disk_but_not_corruption() {
-        let full = Findings {
+        let full = HealthState {
             alarms: vec!["NOSPACE"],
-            ..WELL
+            ..HEALTHY
         };
-        assert_eq!(Check::DataCorruption.judge(&full), Ok(()));
-        let corrupt = Findings {
+        assert_eq!(Check::DataCorruption.evaluate(&full), Ok(()));
+        let corrupt = HealthState {
             alarms: vec!["CORRUPT"],
-            ..WELL
+            ..HEALTHY
         };
         let reason = "alarm activated: CORRUPT".to_owned();
-        assert_eq!(Check::DataCorruption.judge(&corrupt), Err(reason));
+        assert_eq!(Check::DataCorruption.evaluate(&corrupt), Err(reason));
     }
 
     #[test]
     fn a_learner_is_alive_but_not_ready() {
-        let learner = Findings {
+        let learner = HealthState {
             is_learner: true,
-            ..WELL
+            ..HEALTHY
         };
         let fails = |group: Group| {
             group
                 .checks()
                 .iter()
-                .any(|check| check.judge(&learner).is_err())
+                .any(|check| check.evaluate(&learner).is_err())
         };
         assert!(!fails(Group::Livez));
         assert!(fails(Group::Readyz));

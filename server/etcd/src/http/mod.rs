@@ -1,4 +1,4 @@
-//! HTTP other than gRPC, on the client port and on ports of its own: health, version, metrics, the JSON gateway.
+//! The plain HTTP endpoints: health, version and metrics, plus access control in front of them and the JSON gateway.
 
 mod access;
 mod gateway;
@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use ::http::header::{ALLOW, CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use ::http::{Method, Request, Response, StatusCode};
-pub use access::Access;
+pub use access::AccessController;
 use bytes::Bytes;
 use gateway::Gateway;
-use health::{Check, Findings};
+use health::{Check, HealthState};
 use holdfast_net::body::Body;
 use holdfast_net::listener::{Arriving, Peer, Serve};
 use holdfast_proto::etcd::etcdserverpb::{AlarmType, RangeRequest};
@@ -28,30 +28,30 @@ use crate::service::{Service, Status};
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
-/// Answers HTTP requests that are not gRPC.
+/// Serves `/health`, `/livez`, `/readyz`, `/version`, `/metrics` and `/debug/vars`.
 pub struct Endpoints {
     node: Node,
     metrics: Arc<Metrics>,
     request_timeout: Duration,
 }
 
-/// Endpoints for listeners that serve metrics and health alone.
+/// The service for `--listen-metrics-urls`: metrics and health only.
 pub struct Monitoring(pub Arc<Endpoints>);
 
 /// The service for listeners that serve HTTP alone.
 pub struct HttpOnly(pub Arc<Service>);
 
-/// Everything that is served over HTTP other than gRPC.
-pub struct Web {
+/// Handles all non-gRPC requests on a client port.
+pub struct HttpHandler {
     endpoints: Arc<Endpoints>,
     has_gateway: bool,
-    access: Access,
+    access: AccessController,
 }
 
 impl Serve for Monitoring {
     async fn respond(&self, _: &Peer, request: Request<Arriving>) -> Response<Body> {
         let path = request.uri().path();
-        let is_served = path == "/metrics" || Probe::of(path).is_some();
+        let is_served = path == "/metrics" || Probe::from_path(path).is_some();
         boxed(if is_served {
             self.0.respond(request).await
         } else {
@@ -66,9 +66,9 @@ impl Serve for HttpOnly {
     }
 }
 
-impl Web {
-    /// Endpoints, with or without the gateway. `access` restricts who may use them.
-    pub fn new(endpoints: Arc<Endpoints>, access: Access, has_gateway: bool) -> Self {
+impl HttpHandler {
+    /// Creates a handler for `endpoints` and, if `has_gateway`, the JSON gateway.
+    pub fn new(endpoints: Arc<Endpoints>, access: AccessController, has_gateway: bool) -> Self {
         Self {
             endpoints,
             has_gateway,
@@ -76,29 +76,29 @@ impl Web {
         }
     }
 
-    /// Answers a request. Requests to the gateway go to `service`, as if they had come by gRPC.
+    /// Handles a request. Gateway requests are forwarded to `service` as gRPC calls.
     pub(crate) async fn respond(
         &self,
         service: &Service,
         peer: &Peer,
         request: Request<Arriving>,
     ) -> Response<Body> {
-        // A web page cannot make its own name point to a node with TLS: the certificate would not fit.
-        let host = self.access.foreign_host(&request);
+        // DNS rebinding is not possible with TLS, because the certificate would not match.
+        let host = self.access.disallowed_host(&request);
         if let Some(host) = host.filter(|_| !peer.is_secure) {
             tracing::warn!(
                 host,
-                "refused an HTTP request for a host that is not in --host-whitelist"
+                "rejected an HTTP request for a host that is not in --host-whitelist"
             );
             return boxed(misdirected(host));
         }
-        let asked = request.headers().clone();
+        let request_headers = request.headers().clone();
         let mut response = if request.method() == Method::OPTIONS {
             Response::new(Body::Empty)
-        } else if let Some(origin) = self.access.foreign_origin(&asked) {
-            boxed(foreign(origin))
+        } else if let Some(origin) = self.access.disallowed_origin(&request_headers) {
+            boxed(forbidden_origin(origin))
         } else if self.has_gateway && Gateway::serves(request.uri().path()) {
-            // As in etcd: a certificate names no user here.
+            // As in etcd, a client certificate does not authenticate gateway requests.
             let peer = &Peer {
                 user: None,
                 ..peer.clone()
@@ -107,7 +107,7 @@ impl Web {
         } else {
             boxed(self.endpoints.respond(request).await)
         };
-        self.access.tell_browsers(&asked, &mut response);
+        self.access.add_cors_headers(&request_headers, &mut response);
         response
     }
 }
@@ -124,7 +124,7 @@ enum Probe {
 }
 
 impl Probe {
-    fn of(path: &str) -> Option<Self> {
+    fn from_path(path: &str) -> Option<Self> {
         if path == "/health" {
             return Some(Self::Health);
         }
@@ -132,7 +132,7 @@ impl Probe {
             Some((group, check)) => (group, Some(check)),
             None => (path.strip_prefix('/')?, None),
         };
-        let group = health::Group::named(group)?;
+        let group = health::Group::from_name(group)?;
         match check {
             None => Some(Self::Group(group)),
             Some(check) => group.check(check).map(|check| Self::Single(group, check)),
@@ -141,7 +141,7 @@ impl Probe {
 }
 
 impl Endpoints {
-    /// Endpoints of a node. A health check gives up after the request timeout.
+    /// Creates the endpoints of a node. Health checks time out after `request_timeout`.
     pub fn new(node: Node, request_timeout: Duration) -> Self {
         let metrics = node.metrics().clone();
         Self {
@@ -151,10 +151,10 @@ impl Endpoints {
         }
     }
 
-    /// Answers one request. No endpoint reads its body.
+    /// Handles a request. No endpoint reads the request body.
     pub async fn respond(&self, request: Request<Arriving>) -> Response<Full<Bytes>> {
         let uri = request.uri();
-        self.answer(
+        self.route(
             request.method(),
             uri.path(),
             uri.query().unwrap_or_default(),
@@ -162,8 +162,8 @@ impl Endpoints {
         .await
     }
 
-    async fn answer(&self, method: &Method, path: &str, query: &str) -> Response<Full<Bytes>> {
-        let probe = Probe::of(path);
+    async fn route(&self, method: &Method, path: &str, query: &str) -> Response<Full<Bytes>> {
+        let probe = Probe::from_path(path);
         if probe.is_none() && !matches!(path, "/version" | "/metrics" | "/debug/vars") {
             return not_found();
         }
@@ -191,7 +191,7 @@ impl Endpoints {
                 HeaderValue::from_static(metrics::CONTENT_TYPE),
                 self.metrics.render(),
             ),
-            (None, _) => plain(JSON, self.variables()),
+            (None, _) => plain(JSON, self.debug_vars()),
         }
     }
 
@@ -199,13 +199,13 @@ impl Endpoints {
         let is_serializable = health::parameters(query, "serializable")
             .first()
             .is_some_and(|value| *value == "true");
-        let findings = self.find(!is_serializable, is_serializable).await;
-        let verdict = health::verdict(
-            &findings,
+        let state = self.probe(!is_serializable, is_serializable).await;
+        let health_body = health::health_body(
+            &state,
             &health::parameters(query, "exclude"),
             is_serializable,
         );
-        match verdict {
+        match health_body {
             Ok(body) => {
                 self.metrics.health_success.inc();
                 plain(TEXT, body)
@@ -225,8 +225,8 @@ impl Endpoints {
         query: &str,
     ) -> Response<Full<Bytes>> {
         let needs = |check| checks.contains(&check);
-        let findings = self
-            .find(
+        let state = self
+            .probe(
                 needs(Check::LinearizableRead),
                 needs(Check::SerializableRead),
             )
@@ -234,21 +234,21 @@ impl Endpoints {
         let mut lines = String::new();
         let mut is_healthy = true;
         for check in checks {
-            let outcome = check.judge(&findings);
+            let result = check.evaluate(&state);
             let (labels, status) = (
                 [group.name(), check.name()],
-                if outcome.is_ok() { "success" } else { "error" },
+                if result.is_ok() { "success" } else { "error" },
             );
             self.metrics
                 .health_check
                 .with_label_values(&labels)
-                .set(outcome.is_ok().into());
+                .set(result.is_ok().into());
             self.metrics
                 .health_checks
                 .with_label_values(&[labels[0], labels[1], status])
                 .inc();
-            is_healthy &= outcome.is_ok();
-            lines.push_str(&match outcome {
+            is_healthy &= result.is_ok();
+            lines.push_str(&match result {
                 Ok(()) => format!("[+]{} ok\n", check.name()),
                 Err(reason) => format!("[-]{} failed: {reason}\n", check.name()),
             });
@@ -268,8 +268,8 @@ impl Endpoints {
         response
     }
 
-    /// Looks at the node's state. Does only those reads that are asked for.
-    async fn find(&self, linearizable: bool, serializable: bool) -> Findings {
+    /// Collects the node's health state, performing only the requested reads.
+    async fn probe(&self, linearizable: bool, serializable: bool) -> HealthState {
         let status = self.node.status();
         let alarms = self
             .node
@@ -277,8 +277,8 @@ impl Endpoints {
             .view()
             .alarms
             .list(AlarmType::None as i32);
-        let text = |error: CallError| Status::from(error).text().to_owned();
-        let mut findings = Findings {
+        let message = |error: CallError| Status::from(error).message().to_owned();
+        let mut state = HealthState {
             alarms: alarms
                 .iter()
                 .map(|active| health::alarm_name(active.alarm))
@@ -293,12 +293,12 @@ impl Endpoints {
                 .node
                 .read_barrier(&Call::new(self.request_timeout))
                 .await;
-            findings.linearizable_read = confirmed.and_then(|()| self.read()).map_err(text);
+            state.linearizable_read = confirmed.and_then(|()| self.read()).map_err(message);
         }
         if serializable {
-            findings.serializable_read = self.read().map_err(text);
+            state.serializable_read = self.read().map_err(message);
         }
-        findings
+        state
     }
 
     /// Reads at most one key, as a client would.
@@ -311,15 +311,15 @@ impl Endpoints {
             ..RangeRequest::default()
         };
         match reader.range(&reader.view(), &request) {
-            Ok(answer) => answer.map(drop).map_err(CallError::Refused),
-            Err(fault) => Err(CallError::Store(fault.to_string().into())),
+            Ok(output) => output.map(drop).map_err(CallError::Refused),
+            Err(error) => Err(CallError::Store(error.to_string().into())),
         }
     }
 
-    /// What Go's `expvar` shows of a process, as far as it has a meaning here.
-    fn variables(&self) -> String {
+    /// Returns the equivalent of Go's `expvar` output.
+    fn debug_vars(&self) -> String {
         let status = self.node.status();
-        let variables = serde_json::json!({
+        let debug_vars = serde_json::json!({
             "cmdline": std::env::args().collect::<Vec<_>>(),
             "holdfast": {
                 "version": HOLDFAST_VERSION,
@@ -333,7 +333,7 @@ impl Endpoints {
                 "pending_proposals": status.pending_proposals,
             },
         });
-        format!("{variables:#}\n")
+        format!("{debug_vars:#}\n")
     }
 }
 
@@ -353,23 +353,23 @@ fn boxed(response: Response<Full<Bytes>>) -> Response<Body> {
     response.map(|body| Body::Other(Box::pin(body)))
 }
 
-/// Refuses a foreign host name, to protect against web pages that made their own name point to this node.
+/// Rejects a host name that is not whitelisted, to prevent DNS rebinding.
 fn misdirected(host: &str) -> Response<Full<Bytes>> {
     error(
         StatusCode::MISDIRECTED_REQUEST,
         format!(
-            "This node does not answer to the host name {host:?}. If it should, start it with \
+            "This node does not accept requests for the host name {host:?}. To allow them, start it with \
              --host-whitelist={host}; requests over TLS are not restricted."
         ),
     )
 }
 
-/// Refuses a web page. A browser hides only the answer from it, so the request itself must have no effect.
-fn foreign(origin: &str) -> Response<Full<Bytes>> {
+/// Rejects a cross-origin request. A browser only hides the response, so the request itself must have no effect.
+fn forbidden_origin(origin: &str) -> Response<Full<Bytes>> {
     error(
         StatusCode::FORBIDDEN,
         format!(
-            "This request comes from a web page of {origin:?}. If its pages may call this node, start it with \
+            "Cross-origin requests from {origin:?} are not allowed. To allow them, start this node with \
              --cors={origin}."
         ),
     )
@@ -379,9 +379,9 @@ fn not_found() -> Response<Full<Bytes>> {
     error(StatusCode::NOT_FOUND, "404 page not found".to_owned())
 }
 
-/// An error as Go's `http.Error` writes it, with a line end behind the text.
-fn error(status: StatusCode, text: String) -> Response<Full<Bytes>> {
-    let mut response = plain(TEXT, text + "\n");
+/// Builds an error response like Go's `http.Error`, with a trailing newline.
+fn error(status: StatusCode, message: String) -> Response<Full<Bytes>> {
+    let mut response = plain(TEXT, message + "\n");
     *response.status_mut() = status;
     response
         .headers_mut()
@@ -415,12 +415,12 @@ mod tests {
             ("", None),
         ];
         for (path, probe) in cases {
-            assert_eq!(Probe::of(path), probe, "{path:?}");
+            assert_eq!(Probe::from_path(path), probe, "{path:?}");
         }
     }
 
     #[test]
-    fn the_version_answer_is_the_same_as_in_etcd() {
+    fn version_response_matches_etcd() {
         assert_eq!(
             version(),
             r#"{"etcdserver":"3.7.1","etcdcluster":"3.7.0","storage":"3.7.0"}"#

@@ -1,4 +1,4 @@
-//! The Auth service: users, roles, and logins. The table of RPCs says who may call what.
+//! The Auth service: users, roles and authentication. The RPC table defines who may call each method.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -22,25 +22,25 @@ use holdfast_store::raft::node::Call;
 use holdfast_store::types::CallError;
 
 use super::error::{self, Status};
-use super::{Context, Outcome, Service, kv};
-use crate::authentication::{Tokens, wall};
+use super::{Context, Reply, Service, kv};
+use crate::authentication::{TokenProvider, unix_time};
 
-/// The longest password: bcrypt would ignore the rest.
-const LONGEST_PASSWORD: usize = 72;
+/// bcrypt ignores everything beyond this length.
+const MAX_PASSWORD_BYTES: usize = 72;
 
-/// Changes users or roles. The answers to all of these requests have the same form: a header.
-async fn change(service: &Service, context: &Context, change: Change) -> Result<Outcome, Status> {
+/// Proposes a change to users or roles. The responses to all such requests consist of only a header.
+async fn change(service: &Service, context: &Context, change: Change) -> Result<Reply, Status> {
     let op = Op::AuthChange(AuthChange {
         change: Some(change),
     });
     let CommandResponse::Auth(mut header) = service.node.propose(&context.call, op).await? else {
-        return Err(kv::mismatch());
+        return Err(kv::unexpected_response());
     };
-    kv::complete(service, &mut header);
-    Ok(Outcome::of_message(&AuthEnableResponse { header }))
+    kv::fill_header(service, &mut header);
+    Ok(Reply::unary(&AuthEnableResponse { header }))
 }
 
-/// Makes the handlers of requests that go into the log as they are.
+/// Defines the handlers of requests that are proposed unchanged.
 macro_rules! changes {
     ($( $handler:ident $request:ident $change:ident; )*) => {
         $(
@@ -48,7 +48,7 @@ macro_rules! changes {
                 service: &Service,
                 context: &Context,
                 request: $request,
-            ) -> Result<Outcome, Status> {
+            ) -> Result<Reply, Status> {
                 change(service, context, Change::$change(request)).await
             }
         )*
@@ -67,12 +67,12 @@ changes! {
     role_revoke_permission AuthRoleRevokePermissionRequest RevokePermission;
 }
 
-/// Answers `UserAdd`. Only the hash of the password goes into the log.
+/// Handles `UserAdd`. Only the hash of the password is written to the Raft log.
 pub(super) async fn user_add(
     service: &Service,
     context: &Context,
     request: AuthUserAddRequest,
-) -> Result<Outcome, Status> {
+) -> Result<Reply, Status> {
     let options = request.options.unwrap_or_default();
     let password = if options.no_password {
         String::new()
@@ -88,14 +88,14 @@ pub(super) async fn user_add(
     change(service, context, Change::AddUser(user)).await
 }
 
-/// Answers `UserChangePassword`.
+/// Handles `UserChangePassword`.
 pub(super) async fn user_change_password(
     service: &Service,
     context: &Context,
     request: AuthUserChangePasswordRequest,
-) -> Result<Outcome, Status> {
+) -> Result<Reply, Status> {
     let password = if request.password.is_empty() {
-        // As in etcd, a client may have hashed it.
+        // As in etcd, the client may send a hash instead.
         let hash = STANDARD.decode(&request.hashed_password);
         hash.map_err(|_| AuthError::NoPasswordUser)?
     } else {
@@ -110,30 +110,31 @@ pub(super) async fn user_change_password(
 }
 
 async fn hashed(service: &Service, context: &Context, password: String) -> Result<String, Status> {
-    if password.len() > LONGEST_PASSWORD {
+    if password.len() > MAX_PASSWORD_BYTES {
         return Err(error::PASSWORD_TOO_LONG);
     }
-    let hashed = service.login.passwords.hash(context.peer, password);
+    let hashed = service.authenticator.password_hasher.hash(context.peer, password);
     Ok(hashed.await?)
 }
 
-/// What counts of a password. Anybody may send one of 2 MiB, and many may wait, so the rest is dropped first.
-fn significant(password: String) -> Box<[u8]> {
+/// Truncates a password to the part that bcrypt uses. Unauthenticated clients can queue many passwords of 2 MiB each,
+/// so the excess is freed before waiting.
+fn truncate_password(password: String) -> Box<[u8]> {
     let mut password = password.into_bytes();
-    password.truncate(LONGEST_PASSWORD);
+    password.truncate(MAX_PASSWORD_BYTES);
     password.into_boxed_slice()
 }
 
-/// Answers `Authenticate` with a token.
+/// Handles `Authenticate`.
 pub(super) async fn authenticate(
     service: &Service,
     context: &Context,
     request: AuthenticateRequest,
-) -> Result<Outcome, Status> {
+) -> Result<Reply, Status> {
     let node = &service.node;
-    // If a name comes twice, its string has room for the longer one.
+    // Release excess capacity: if the field occurs twice in the message, the string was sized for the longer value.
     let name = request.name.into_boxed_str();
-    let password = significant(request.password);
+    let password = truncate_password(request.password);
     loop {
         let view = node.read(&context.call, Access::Public, false).await?;
         if !view.auth.is_enabled() {
@@ -143,122 +144,122 @@ pub(super) async fn authenticate(
         if has_no_password(user) {
             return Err(AuthError::NoPasswordUser.into());
         }
-        // Whoever gave a user an empty password did not mean to let everybody in.
+        // An empty password never authenticates, even if the user was created with one.
         if password.is_empty() {
             return Err(AuthError::AuthFailed.into());
         }
         let hash = String::from_utf8_lossy(&user.password).into_owned();
         let (state, revision) = (view.revision, view.auth.revision());
         drop(view);
-        let passwords = &service.login.passwords;
-        let is_right = passwords.check(context.peer, password.clone(), hash);
-        if !is_right.await? {
-            tracing::info!(user = &*name, peer = %context.peer, "a login with a wrong password");
+        let password_hasher = &service.authenticator.password_hasher;
+        let is_valid = password_hasher.verify(context.peer, password.clone(), hash);
+        if !is_valid.await? {
+            tracing::info!(user = &*name, peer = %context.peer, "authentication failed: invalid password");
             return Err(AuthError::AuthFailed.into());
         }
-        let signer = match &service.login.tokens {
-            Tokens::Off => return Err(AuthError::AuthFailed.into()),
-            Tokens::Simple => None,
-            Tokens::Signed(signer) => Some(signer),
+        let signer = match &service.authenticator.token_provider {
+            TokenProvider::Disabled => return Err(AuthError::AuthFailed.into()),
+            TokenProvider::Simple => None,
+            TokenProvider::Jwt(signer) => Some(signer),
         };
         if let Some(signer) = signer {
-            let token = signer.sign(&name, revision, wall(node));
-            return Ok(Outcome::of_message(&AuthenticateResponse {
+            let token = signer.sign(&name, revision, unix_time(node));
+            return Ok(Reply::unary(&AuthenticateResponse {
                 header: Some(node.header(state)),
-                token: token.ok_or(error::CANNOT_SIGN)?,
+                token: token.ok_or(error::VERIFY_ONLY_KEY)?,
             }));
         }
-        let (token, hash) = new_token().ok_or(error::NO_RANDOMNESS)?;
-        // The password may have waited for longer than a request may take.
+        let (token, hash) = new_token().ok_or(error::RNG_FAILURE)?;
+        // Use a fresh timeout: waiting for password verification may have used up the request's.
         let timeout = service.member.config.request_timeout;
         let call = Call::of(Caller::checked(&name, revision), timeout);
         let login = Op::Login(holdfast_proto::command::Login { token: hash.into() });
         match node.propose(&call, login).await {
             Ok(CommandResponse::Auth(mut header)) => {
-                kv::complete(service, &mut header);
-                return Ok(Outcome::of_message(&AuthenticateResponse { header, token }));
+                kv::fill_header(service, &mut header);
+                return Ok(Reply::unary(&AuthenticateResponse { header, token }));
             }
-            Ok(_) => return Err(kv::mismatch()),
-            // Something has changed since the password was checked, perhaps the password. So check again.
+            Ok(_) => return Err(kv::unexpected_response()),
+            // The auth store has changed since the password was verified, so verify it again.
             Err(CallError::Refused(RequestError::Denied(AuthError::OldRevision))) => {}
             Err(error) => return Err(error.into()),
         }
     }
 }
 
-/// Answers `AuthStatus`. Everybody may know this.
+/// Handles `AuthStatus`, which requires no permission.
 pub(super) async fn status(
     service: &Service,
     context: &Context,
     _: AuthStatusRequest,
-) -> Result<Outcome, Status> {
+) -> Result<Reply, Status> {
     let node = &service.node;
     let view = node.read(&context.call, Access::Public, false).await?;
-    Ok(Outcome::of_message(&AuthStatusResponse {
+    Ok(Reply::unary(&AuthStatusResponse {
         header: Some(node.header(view.revision)),
         enabled: view.auth.is_enabled(),
         auth_revision: view.auth.revision(),
     }))
 }
 
-/// Answers `UserGet`.
+/// Handles `UserGet`.
 pub(super) async fn user_get(
     service: &Service,
     context: &Context,
     request: AuthUserGetRequest,
-) -> Result<Outcome, Status> {
+) -> Result<Reply, Status> {
     let node = &service.node;
-    let asked = Access::User(&request.name);
-    let view = node.read(&context.call, asked, false).await?;
+    let access = Access::User(&request.name);
+    let view = node.read(&context.call, access, false).await?;
     let user = view
         .auth
         .user(&request.name)
         .ok_or(AuthError::UserNotFound)?;
-    Ok(Outcome::of_message(&AuthUserGetResponse {
+    Ok(Reply::unary(&AuthUserGetResponse {
         header: Some(node.header(view.revision)),
         roles: user.roles.clone(),
     }))
 }
 
-/// Answers `UserList`.
+/// Handles `UserList`.
 pub(super) async fn user_list(
     service: &Service,
     context: &Context,
     _: AuthUserListRequest,
-) -> Result<Outcome, Status> {
+) -> Result<Reply, Status> {
     let node = &service.node;
     let view = node.read(&context.call, Access::Root, false).await?;
-    Ok(Outcome::of_message(&AuthUserListResponse {
+    Ok(Reply::unary(&AuthUserListResponse {
         header: Some(node.header(view.revision)),
         users: view.auth.users(),
     }))
 }
 
-/// Answers `RoleGet`.
+/// Handles `RoleGet`.
 pub(super) async fn role_get(
     service: &Service,
     context: &Context,
     request: AuthRoleGetRequest,
-) -> Result<Outcome, Status> {
+) -> Result<Reply, Status> {
     let node = &service.node;
-    let asked = Access::Role(&request.role);
-    let view = node.read(&context.call, asked, false).await?;
+    let access = Access::Role(&request.role);
+    let view = node.read(&context.call, access, false).await?;
     let permissions = view.auth.permissions(&request.role);
-    Ok(Outcome::of_message(&AuthRoleGetResponse {
+    Ok(Reply::unary(&AuthRoleGetResponse {
         header: Some(node.header(view.revision)),
         perm: permissions.ok_or(AuthError::RoleNotFound)?,
     }))
 }
 
-/// Answers `RoleList`.
+/// Handles `RoleList`.
 pub(super) async fn role_list(
     service: &Service,
     context: &Context,
     _: AuthRoleListRequest,
-) -> Result<Outcome, Status> {
+) -> Result<Reply, Status> {
     let node = &service.node;
     let view = node.read(&context.call, Access::Root, false).await?;
-    Ok(Outcome::of_message(&AuthRoleListResponse {
+    Ok(Reply::unary(&AuthRoleListResponse {
         header: Some(node.header(view.revision)),
         roles: view.auth.roles(),
     }))
@@ -269,10 +270,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_a_long_password_only_what_counts_is_kept() {
+    fn long_passwords_are_truncated() {
         let mut password = "p".repeat(2 << 20);
-        assert_eq!(*significant(password.clone()), [b'p'; LONGEST_PASSWORD]);
+        assert_eq!(*truncate_password(password.clone()), [b'p'; MAX_PASSWORD_BYTES]);
         password.truncate(5);
-        assert_eq!(*significant(password), *b"ppppp");
+        assert_eq!(*truncate_password(password), *b"ppppp");
     }
 }

@@ -1,7 +1,7 @@
-//! The answer to a range that is too much for a connection's shard: read page by page, on other threads, while it is
-//! sent.
+//! Responses to ranges that are too large to read on the connection's shard. They are read page by page on other
+//! threads while they are sent.
 //!
-//! The length of the answer is sent first, so its keys are chosen before that. At most one page of values is in memory.
+//! The message length is sent first, so the keys are selected up front. At most one page of values is in memory.
 
 use std::sync::Arc;
 
@@ -13,69 +13,70 @@ use holdfast_state::SelectedKeys;
 use holdfast_store::raft::node::Node;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::codec::{List, Pieces, RangeFrame};
+use super::codec::{RangeEncoder, ResponseStream, RangeSummary};
 use super::error::Status;
-use super::kv::fault;
+use super::kv::store_failure;
 
-/// What is left of one answer.
-pub(super) struct BigList {
+/// The unsent part of a response.
+pub(super) struct LargeRange {
     node: Node,
     offload: Arc<Offload>,
-    chosen: Arc<SelectedKeys>,
-    /// Where the next page begins.
+    selected: Arc<SelectedKeys>,
+    /// The index of the first key of the next page.
     next: usize,
-    list: List,
-    /// Its share of the memory of all such answers.
+    encoder: RangeEncoder,
+    /// This response's share of the memory budget.
     _memory: OwnedSemaphorePermit,
 }
 
-impl BigList {
-    /// Lays out the answer; `frame` and `wrapped` are as in [`List::new`]. Fails if it is too long to be sent.
+impl LargeRange {
+    /// Prepares the response. `summary` and `wrapped` are as in [`RangeEncoder::new`]. Fails if it exceeds the maximum
+    /// message size.
     pub(super) fn new(
         node: Node,
         offload: Arc<Offload>,
-        chosen: SelectedKeys,
-        (frame, wrapped): (&RangeFrame, bool),
+        selected: SelectedKeys,
+        (summary, wrapped): (&RangeSummary, bool),
         memory: OwnedSemaphorePermit,
     ) -> Result<Self, Status> {
-        let list = List::to_be_fed(frame, chosen.encoded_lens(), wrapped)?;
+        let encoder = RangeEncoder::with_lengths(summary, selected.encoded_lens(), wrapped)?;
         Ok(Self {
             node,
             offload,
-            chosen: Arc::new(chosen),
+            selected: Arc::new(selected),
             next: 0,
-            list,
+            encoder,
             _memory: memory,
         })
     }
 
-    /// Bytes that are yet to be sent.
+    /// The number of bytes not yet sent.
     pub(super) fn remaining(&self) -> usize {
-        self.list.remaining()
+        self.encoder.remaining()
     }
 
-    /// The pieces of the answer.
-    pub(super) fn pieces(self) -> Pieces {
+    /// Converts the response to a stream of chunks.
+    pub(super) fn into_stream(self) -> ResponseStream {
         Box::pin(stream::try_unfold(self, Self::next))
     }
 
-    /// The next piece; none once all are out.
+    /// Returns the next chunk, or `None` at the end.
     async fn next(mut self) -> Result<Option<(Bytes, Self)>, Status> {
-        while self.list.is_hungry() {
-            let (page, is_in_memory) = self.chosen.page(self.next);
+        while self.encoder.needs_records() {
+            let (page, is_in_memory) = self.selected.page(self.next);
             self.next = page.end;
-            let (reader, chosen) = (self.node.reader().clone(), self.chosen.clone());
-            let read = move || reader.read_page(&chosen, page);
+            let (reader, selected) = (self.node.reader().clone(), self.selected.clone());
+            let read = move || reader.read_page(&selected, page);
             let records = if is_in_memory {
-                // Sharing a page of records is quick, but the shard has others to serve, too.
+                // Cloning a page of in-memory records is cheap, but the shard has other connections to serve.
                 tokio::task::yield_now().await;
                 read()
             } else {
                 self.offload.run(None, move |_| read()).await?
             };
-            let records = records.map_err(|error| fault(&self.node, &error))?;
-            self.list.feed(records);
+            let records = records.map_err(|error| store_failure(&self.node, &error))?;
+            self.encoder.feed(records);
         }
-        Ok(self.list.next_chunk().map(|piece| (piece, self)))
+        Ok(self.encoder.next_chunk().map(|chunk| (chunk, self)))
     }
 }

@@ -1,4 +1,4 @@
-//! The Cluster service: lists and changes the members. Headers of this service carry no revision.
+//! The Cluster service: lists and changes members. Its response headers carry no revision.
 
 use holdfast_proto::etcd::etcdserverpb::{
     MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
@@ -8,30 +8,30 @@ use holdfast_proto::etcd::etcdserverpb::{
 use holdfast_store::membership;
 
 use super::error::Status;
-use super::{Context, Outcome, Service};
+use super::{Context, Reply, Service};
 
-/// Answers `MemberList`.
+/// Handles `MemberList`.
 pub(super) async fn member_list(
     service: &Service,
     context: &Context,
     request: MemberListRequest,
-) -> Result<Outcome, Status> {
+) -> Result<Reply, Status> {
     if request.linearizable {
         service.node.read_barrier(&context.call).await?;
     }
-    let answer = MemberListResponse {
+    let response = MemberListResponse {
         header: Some(service.node.header(0)),
         members: service.member.members(),
     };
-    Ok(Outcome::of_message(&answer))
+    Ok(Reply::unary(&response))
 }
 
-/// Answers `MemberAdd`. The new member is started afterwards, and publishes its name then.
+/// Handles `MemberAdd`. The new member publishes its name later, when it starts.
 pub(super) async fn member_add(
     service: &Service,
     context: &Context,
     request: MemberAddRequest,
-) -> Result<Outcome, Status> {
+) -> Result<Reply, Status> {
     let (member, members) = membership::add(
         &service.member,
         &context.call,
@@ -39,34 +39,34 @@ pub(super) async fn member_add(
         request.is_learner,
     )
     .await?;
-    let answer = MemberAddResponse {
+    let response = MemberAddResponse {
         members,
         member: Some(member),
         header: Some(service.node.header(0)),
     };
-    Ok(Outcome::of_message(&answer))
+    Ok(Reply::unary(&response))
 }
 
-/// Answers `MemberRemove`.
+/// Handles `MemberRemove`.
 pub(super) async fn member_remove(
     service: &Service,
     context: &Context,
     request: MemberRemoveRequest,
-) -> Result<Outcome, Status> {
-    let answer = MemberRemoveResponse {
+) -> Result<Reply, Status> {
+    let response = MemberRemoveResponse {
         members: membership::remove(&service.member, &context.call, request.id).await?,
         header: Some(service.node.header(0)),
     };
-    Ok(Outcome::of_message(&answer))
+    Ok(Reply::unary(&response))
 }
 
-/// Answers `MemberUpdate`. Invalid addresses are refused, as in `MemberAdd`; etcd accepts them, and its process ends.
+/// Handles `MemberUpdate`. Invalid URLs are rejected, as in `MemberAdd`; etcd accepts them and then crashes.
 pub(super) async fn member_update(
     service: &Service,
     context: &Context,
     request: MemberUpdateRequest,
-) -> Result<Outcome, Status> {
-    let answer = MemberUpdateResponse {
+) -> Result<Reply, Status> {
+    let response = MemberUpdateResponse {
         members: membership::update(
             &service.member,
             &context.call,
@@ -76,18 +76,18 @@ pub(super) async fn member_update(
         .await?,
         header: Some(service.node.header(0)),
     };
-    Ok(Outcome::of_message(&answer))
+    Ok(Reply::unary(&response))
 }
 
-/// Answers `MemberPromote`. The leader says how far the learner is.
+/// Handles `MemberPromote`. The leader reports the learner's progress.
 pub(super) async fn member_promote(
     service: &Service,
     context: &Context,
     request: MemberPromoteRequest,
-) -> Result<Outcome, Status> {
-    let answer = MemberPromoteResponse {
+) -> Result<Reply, Status> {
+    let response = MemberPromoteResponse {
         members: membership::promote(&service.member, &context.call, request.id).await?,
         header: Some(service.node.header(0)),
     };
-    Ok(Outcome::of_message(&answer))
+    Ok(Reply::unary(&response))
 }

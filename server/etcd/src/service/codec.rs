@@ -1,8 +1,8 @@
-//! gRPC on the wire: reads messages from request bodies, and makes bodies of answers with as few frames as possible.
+//! The gRPC wire format: reads messages from request bodies, and builds response bodies with as few frames as possible.
 //!
-//! A unary answer is one data frame that was encoded in one piece, then the trailers. Only answers beyond
-//! [`CHUNK`] come in pieces, made when the connection asks for them, so that a list of any size holds a few
-//! pieces in memory and reuses the same warm buffers.
+//! A unary response is a single data frame followed by the trailers. Only range responses larger than [`CHUNK_BYTES`]
+//! are split into chunks. These are encoded when the connection polls for them, so a response of any size keeps only a
+//! few chunks in memory and reuses warm buffers.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -21,47 +21,47 @@ use prost::Message;
 use tonic::Code;
 
 use super::error::{self, Status};
-use crate::metrics::{GrpcCall, GrpcMethod};
+use crate::metrics::{CallMetrics, MethodMetrics};
 
-/// An answer longer than this leaves in pieces of about this size.
-pub const CHUNK: usize = 128 * 1024;
+/// The approximate chunk size of large responses.
+pub const CHUNK_BYTES: usize = 128 * 1024;
 
-/// Flag byte and length before each message.
-pub const PREFIX: usize = 5;
+/// The size of the compression flag and length that precede each message.
+pub const PREFIX_LEN: usize = 5;
 
-/// If a message comes in pieces, its buffer has room for at most this many times what has arrived.
-const GROWTH: usize = 8;
+/// The buffer for a message that arrives in several frames is at most this many times the size received so far.
+const MAX_BUFFER_GROWTH: usize = 8;
 
-/// The longest message that is sent, as in etcd. Client libraries do not accept longer ones.
-pub const MAX_MESSAGE: usize = 0x7fff_ffff;
+/// The maximum size of a sent message, as in etcd. Client libraries do not accept larger ones.
+pub const MAX_MESSAGE_BYTES: usize = 0x7fff_ffff;
 
 static APPLICATION_GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
 static GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 
 /// The body of a request.
-pub trait Inbound: http_body::Body<Data = Bytes, Error: Into<Status>> + Unpin {}
+pub trait InboundBody: http_body::Body<Data = Bytes, Error: Into<Status>> + Unpin {}
 
-impl<B: http_body::Body<Data = Bytes, Error: Into<Status>> + Unpin> Inbound for B {}
+impl<B: http_body::Body<Data = Bytes, Error: Into<Status>> + Unpin> InboundBody for B {}
 
-/// An answer that is made while it is sent. A piece may be any part of its messages. After an error nothing follows.
-pub type Pieces = Pin<Box<dyn Stream<Item = Result<Bytes, Status>> + Send>>;
+/// A response that is produced while it is sent. Chunks need not align with messages. An error ends the stream.
+pub type ResponseStream = Pin<Box<dyn Stream<Item = Result<Bytes, Status>> + Send>>;
 
-/// The body of an answer in pieces. Its trailers say how the pieces ended, and the end of the call is counted.
-pub struct Streamed<S> {
-    /// None once the trailers are out.
-    pieces: Option<S>,
-    call: GrpcCall<GrpcMethod>,
+/// A response body that sends a stream of chunks, then the final status as trailers, and records that status.
+pub struct StreamingBody<S> {
+    /// `None` once the trailers are sent.
+    chunks: Option<S>,
+    call: CallMetrics<MethodMetrics>,
 }
 
-impl<S> Streamed<S> {
-    /// Answers `call` with these pieces.
-    pub fn new(pieces: S, call: GrpcCall<GrpcMethod>) -> Self {
-        let pieces = Some(pieces);
-        Self { pieces, call }
+impl<S> StreamingBody<S> {
+    /// Creates the response body of `call`.
+    pub fn new(chunks: S, call: CallMetrics<MethodMetrics>) -> Self {
+        let chunks = Some(chunks);
+        Self { chunks, call }
     }
 }
 
-impl<S> http_body::Body for Streamed<S>
+impl<S> http_body::Body for StreamingBody<S>
 where
     S: Stream<Item = Result<Bytes, Status>> + Unpin,
 {
@@ -72,30 +72,30 @@ where
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        let Self { pieces, call } = self.get_mut();
-        let Some(left) = pieces else {
+        let Self { chunks, call } = self.get_mut();
+        let Some(stream) = chunks else {
             return Poll::Ready(None);
         };
-        let (code, trailers) = match ready!(Pin::new(left).poll_next(context)) {
-            Some(Ok(piece)) => return Poll::Ready(Some(Ok(Frame::data(piece)))),
+        let (code, trailers) = match ready!(Pin::new(stream).poll_next(context)) {
+            Some(Ok(chunk)) => return Poll::Ready(Some(Ok(Frame::data(chunk)))),
             Some(Err(status)) => (status.code(), failure(&status)),
             None => (Code::Ok, success()),
         };
-        *pieces = None;
-        call.ended(code);
+        *chunks = None;
+        call.finish(code);
         Poll::Ready(Some(Ok(Frame::trailers(trailers))))
     }
 }
 
-/// The trailers of a call that failed after it had begun to answer.
+/// Returns the trailers of a call that failed after its response had started.
 pub fn failure(status: &Status) -> HeaderMap {
     let mut trailers = HeaderMap::with_capacity(2);
     trailers.insert(GRPC_STATUS.clone(), HeaderValue::from(status.code() as i32));
-    trailers.insert(GRPC_MESSAGE.clone(), status.header());
+    trailers.insert(GRPC_MESSAGE.clone(), status.encoded_message());
     trailers
 }
 
-/// A gRPC response without an error in its headers. An error may still follow in the trailers.
+/// Builds a gRPC response. Its status follows in the trailers of `body`.
 pub fn respond(body: Body) -> Response<Body> {
     let mut response = Response::new(body);
     response
@@ -104,16 +104,16 @@ pub fn respond(body: Body) -> Response<Body> {
     response
 }
 
-/// The gRPC response of a call that answers in pieces.
-pub fn respond_in_pieces<S>(pieces: S, call: GrpcCall<GrpcMethod>) -> Response<Body>
+/// Builds a gRPC response from a stream of chunks.
+pub fn streaming_response<S>(chunks: S, call: CallMetrics<MethodMetrics>) -> Response<Body>
 where
     S: Stream<Item = Result<Bytes, Status>> + Send + Unpin + 'static,
 {
-    respond(Body::Other(Box::pin(Streamed::new(pieces, call))))
+    respond(Body::Other(Box::pin(StreamingBody::new(chunks, call))))
 }
 
-/// A gRPC response that is nothing but a refusal: one frame of headers.
-pub fn refuse(status: &Status) -> Response<Body> {
+/// Builds a trailers-only gRPC response.
+pub fn error_response(status: &Status) -> Response<Body> {
     let mut response = Response::new(Body::Empty);
     let headers = response.headers_mut();
     *headers = failure(status);
@@ -121,47 +121,46 @@ pub fn refuse(status: &Status) -> Response<Body> {
     response
 }
 
-/// A message with its prefix, in one allocation of the exact size. Only for messages that are always short. A message
-/// that may hold any number of keys needs [`frame_of_data`].
+/// Encodes a message with its prefix in a single allocation. Use [`try_frame`] for messages of unbounded size.
 pub fn frame(message: &impl Message) -> Bytes {
     framed(message, message.encoded_len())
 }
 
-/// As [`frame`], for a message that may be too long to be sent. This is checked before anything is allocated.
-pub fn frame_of_data(message: &impl Message) -> Result<Bytes, Status> {
+/// Like [`frame`], but fails without allocating if the message exceeds [`MAX_MESSAGE_BYTES`].
+pub fn try_frame(message: &impl Message) -> Result<Bytes, Status> {
     let length = message.encoded_len();
     check_length(length)?;
     Ok(framed(message, length))
 }
 
 fn framed(message: &impl Message, length: usize) -> Bytes {
-    let mut buffer = BytesMut::with_capacity(PREFIX + length);
+    let mut buffer = BytesMut::with_capacity(PREFIX_LEN + length);
     put_prefix(&mut buffer, length);
     message
         .encode(&mut buffer)
-        .expect("the buffer has room for the message");
+        .expect("the buffer has capacity for the message");
     buffer.freeze()
 }
 
-/// Refuses a message that is too long to be sent.
+/// Fails if `length` exceeds [`MAX_MESSAGE_BYTES`].
 pub fn check_length(length: usize) -> Result<(), Status> {
-    if length > MAX_MESSAGE {
-        return Err(error::answer_too_long(length, MAX_MESSAGE));
+    if length > MAX_MESSAGE_BYTES {
+        return Err(error::response_message_too_large(length, MAX_MESSAGE_BYTES));
     }
     Ok(())
 }
 
-/// Writes the prefix of an uncompressed message. A length that the prefix cannot hold becomes the largest one. Every
-/// client refuses that: the call fails, but the node goes on. [`check_length`] finds this earlier, with a better error.
+/// Writes the prefix of an uncompressed message. The length saturates at `u32::MAX`, which every client rejects, so the
+/// call fails but the node keeps running. [`check_length`] catches this earlier, with a better error.
 pub fn put_prefix(buffer: &mut BytesMut, length: usize) {
     buffer.put_u8(0);
     buffer.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
 }
 
-/// Reads the one message of a unary call. `limit` bounds its length, which is checked before anything is allocated.
-pub async fn read(mut body: impl Inbound, limit: usize) -> Result<Bytes, Status> {
+/// Reads the single message of a unary call. Its length is checked against `limit` before anything is allocated.
+pub async fn read(mut body: impl InboundBody, limit: usize) -> Result<Bytes, Status> {
     let mut head = next_data(&mut body).await?.ok_or(error::NO_MESSAGE)?;
-    while head.len() < PREFIX {
+    while head.len() < PREFIX_LEN {
         let mut longer = BytesMut::from(&head[..]);
         longer.extend_from_slice(&next_data(&mut body).await?.ok_or(error::NO_MESSAGE)?);
         head = longer.freeze();
@@ -171,20 +170,20 @@ pub async fn read(mut body: impl Inbound, limit: usize) -> Result<Bytes, Status>
     }
     let length = u32::from_be_bytes([head[1], head[2], head[3], head[4]]) as usize;
     if length > limit {
-        return Err(error::message_too_long(length, limit));
+        return Err(error::request_message_too_large(length, limit));
     }
-    let rest = head.split_off(PREFIX);
+    let rest = head.split_off(PREFIX_LEN);
     let message = if rest.len() >= length {
         rest
     } else {
         let mut message = BytesMut::new();
         let mut next = rest;
         loop {
-            let there = message.len() + next.len();
-            if message.capacity() < there {
-                // A client that announces much but sends little gets little memory.
-                let room = length.min(GROWTH * there).max(there);
-                message.reserve(room - message.len());
+            let received = message.len() + next.len();
+            if message.capacity() < received {
+                // Do not trust the announced length: grow with the data actually received.
+                let capacity = length.min(MAX_BUFFER_GROWTH * received).max(received);
+                message.reserve(capacity - message.len());
             }
             message.extend_from_slice(&next);
             if message.len() >= length {
@@ -194,18 +193,18 @@ pub async fn read(mut body: impl Inbound, limit: usize) -> Result<Bytes, Status>
         }
         message.freeze()
     };
-    // Wait until the client has ended its stream: an earlier answer could become a reset of the stream.
+    // Wait for the client to half-close: responding earlier could reset the stream.
     let has_excess =
         message.len() > length || (!body.is_end_stream() && next_data(&mut body).await?.is_some());
     if has_excess {
-        Err(error::TWO_MESSAGES)
+        Err(error::MULTIPLE_MESSAGES)
     } else {
         Ok(message)
     }
 }
 
-/// The next data that is not empty; `None` at the end of the stream.
-async fn next_data(body: &mut impl Inbound) -> Result<Option<Bytes>, Status> {
+/// Returns the next non-empty data frame, or `None` at the end of the stream.
+async fn next_data(body: &mut impl InboundBody) -> Result<Option<Bytes>, Status> {
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(Into::into)?;
         if let Ok(data) = frame.into_data()
@@ -217,51 +216,50 @@ async fn next_data(body: &mut impl Inbound) -> Result<Option<Bytes>, Status> {
     Ok(None)
 }
 
-/// What surrounds the records of a `RangeResponse`.
+/// The fields of a `RangeResponse` other than `kvs`.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct RangeFrame {
-    /// Missing in all but the last message of a stream.
+pub struct RangeSummary {
+    /// `None` in all but the last message of a stream.
     pub header: Option<ResponseHeader>,
-    /// Whether the limit left keys out.
+    /// Whether the limit truncated the result.
     pub more: bool,
-    /// Keys in the range.
+    /// The number of keys in the range.
     pub count: i64,
 }
 
-/// Encodes a `RangeResponse` whose key-value pairs are records that are encoded already.
-/// `wrapped` puts it into a `RangeStreamResponse`.
+/// Encodes a `RangeResponse` from pre-encoded records. If `wrapped`, it is nested in a `RangeStreamResponse`.
 pub fn range_response(
-    frame: &RangeFrame,
+    summary: &RangeSummary,
     records: Vec<Record>,
     wrapped: bool,
 ) -> Result<Body, Status> {
-    let list = List::new(frame, records, wrapped)?;
-    Ok(if list.remaining <= CHUNK {
-        Body::Message(list.whole())
+    let encoder = RangeEncoder::new(summary, records, wrapped)?;
+    Ok(if encoder.remaining <= CHUNK_BYTES {
+        Body::Message(encoder.encode_all())
     } else {
-        Body::Chunked(Box::new(list))
+        Body::Chunked(Box::new(encoder))
     })
 }
 
-/// One gRPC message with a `RangeResponse`, encoded piece by piece.
-pub struct List {
+/// Encodes one gRPC message with a `RangeResponse`, chunk by chunk.
+pub struct RangeEncoder {
     /// Prefix and header; empty once written.
     head: BytesMut,
     records: std::vec::IntoIter<Record>,
     /// `more` and `count`; empty once written.
     tail: Tail,
-    /// Bytes yet to be written.
+    /// The number of bytes not yet written.
     remaining: usize,
 }
 
-/// The few bytes after the records.
+/// The fields that follow the records.
 #[derive(Clone, Copy, Default)]
 struct Tail {
     more: bool,
     count: u64,
 }
 
-/// Tags of `RangeResponse` and `RangeStreamResponse`: number and wire type.
+/// The field keys (number and wire type) of `RangeResponse` and `RangeStreamResponse`.
 mod tag {
     pub(super) const HEADER: u8 = 0x0a;
     pub(super) const KVS: u8 = 0x12;
@@ -270,26 +268,26 @@ mod tag {
     pub(super) const RANGE_RESPONSE: u8 = 0x0a;
 }
 
-impl List {
-    /// Lays out the message. Of each record, only the length is read. Fails if the message is too long to be sent.
-    pub fn new(frame: &RangeFrame, records: Vec<Record>, wrapped: bool) -> Result<Self, Status> {
+impl RangeEncoder {
+    /// Creates an encoder, reading only the length of each record. Fails if the message exceeds [`MAX_MESSAGE_BYTES`].
+    pub fn new(summary: &RangeSummary, records: Vec<Record>, wrapped: bool) -> Result<Self, Status> {
         let lens = records.iter().map(|record| record.encoded().len());
-        let mut list = Self::to_be_fed(frame, lens, wrapped)?;
-        list.feed(records);
-        Ok(list)
+        let mut encoder = Self::with_lengths(summary, lens, wrapped)?;
+        encoder.feed(records);
+        Ok(encoder)
     }
 
-    /// Lays out the message for records of these lengths. The records themselves follow with [`List::feed`].
-    pub fn to_be_fed(
-        frame: &RangeFrame,
+    /// Creates an encoder for records of the given lengths, to be supplied later with [`RangeEncoder::feed`].
+    pub fn with_lengths(
+        summary: &RangeSummary,
         lens: impl Iterator<Item = usize>,
         wrapped: bool,
     ) -> Result<Self, Status> {
         let tail = Tail {
-            more: frame.more,
-            count: u64::try_from(frame.count).unwrap_or(0),
+            more: summary.more,
+            count: u64::try_from(summary.count).unwrap_or(0),
         };
-        let header_length = frame.header.as_ref().map_or(0, |header| {
+        let header_length = summary.header.as_ref().map_or(0, |header| {
             let length = header.encoded_len();
             1 + prost::length_delimiter_len(length) + length
         });
@@ -299,38 +297,38 @@ impl List {
         let outer = if wrapped { field_length(inner) } else { inner };
         check_length(outer)?;
 
-        let mut head = BytesMut::with_capacity(PREFIX + (outer - inner) + header_length);
+        let mut head = BytesMut::with_capacity(PREFIX_LEN + (outer - inner) + header_length);
         put_prefix(&mut head, outer);
         if wrapped {
             head.put_u8(tag::RANGE_RESPONSE);
             put_varint(&mut head, inner as u64);
         }
-        if let Some(header) = &frame.header {
+        if let Some(header) = &summary.header {
             head.put_u8(tag::HEADER);
             header
                 .encode_length_delimited(&mut head)
-                .expect("the buffer has room for the header");
+                .expect("the buffer has capacity for the header");
         }
         Ok(Self {
             head,
             records: Vec::new().into_iter(),
             tail,
-            remaining: PREFIX + outer,
+            remaining: PREFIX_LEN + outer,
         })
     }
 
-    /// Adds the next records, once the earlier ones are out.
+    /// Supplies the next records. The previous ones must have been written.
     pub fn feed(&mut self, records: Vec<Record>) {
         self.records = records.into_iter();
     }
 
-    /// Whether the next piece needs records that are not there yet.
-    pub fn is_hungry(&self) -> bool {
+    /// Returns whether more records must be supplied before the next chunk.
+    pub fn needs_records(&self) -> bool {
         self.records.len() == 0 && self.remaining > self.head.len() + self.tail.length()
     }
 
-    /// The whole message in one piece.
-    pub fn whole(mut self) -> Bytes {
+    /// Encodes the whole message into one buffer.
+    pub fn encode_all(mut self) -> Bytes {
         let mut buffer = BytesMut::with_capacity(self.remaining);
         buffer.put_slice(&self.head);
         for record in self.records.by_ref() {
@@ -340,13 +338,13 @@ impl List {
         debug_assert_eq!(
             buffer.len(),
             self.remaining,
-            "the length that the prefix promised"
+            "the length must match the prefix"
         );
         buffer.freeze()
     }
 }
 
-impl Chunks for List {
+impl Chunks for RangeEncoder {
     fn remaining(&self) -> usize {
         self.remaining
     }
@@ -360,7 +358,7 @@ impl Chunks for List {
         let mut taken = 0;
         for record in self.records.as_slice() {
             let next = field_length(record.encoded().len());
-            if taken > 0 && length + next > CHUNK {
+            if taken > 0 && length + next > CHUNK_BYTES {
                 break;
             }
             length += next;
@@ -405,7 +403,7 @@ impl Tail {
     }
 }
 
-/// The length of a length-delimited field with a tag of one byte.
+/// Returns the encoded length of a length-delimited field with a one-byte key.
 fn field_length(length: usize) -> usize {
     1 + varint_length(length as u64) + length
 }
@@ -418,7 +416,7 @@ fn put_record(buffer: &mut BytesMut, record: &Record) {
 }
 
 fn varint_length(value: u64) -> usize {
-    // Seven bits a byte; zero takes one byte, too.
+    // Seven bits per byte; zero also takes one byte.
     (70 - (value | 1).leading_zeros() as usize) / 7
 }
 
@@ -444,16 +442,16 @@ mod tests {
     use super::*;
     use crate::service::Rpc;
 
-    /// A request body of these data frames.
-    struct Frames(VecDeque<Result<Bytes, Status>>);
+    /// A request body that yields the given data frames.
+    struct MockBody(VecDeque<Result<Bytes, Status>>);
 
-    impl Frames {
+    impl MockBody {
         fn new(frames: impl IntoIterator<Item = Vec<u8>>) -> Self {
             Self(frames.into_iter().map(|frame| Ok(frame.into())).collect())
         }
     }
 
-    impl http_body::Body for Frames {
+    impl http_body::Body for MockBody {
         type Data = Bytes;
         type Error = Status;
 
@@ -473,28 +471,28 @@ mod tests {
         frames: impl IntoIterator<Item = Vec<u8>>,
         limit: usize,
     ) -> Result<Bytes, Status> {
-        read(Frames::new(frames), limit).await
+        read(MockBody::new(frames), limit).await
     }
 
     /// A framed message of `length` bytes of `x`.
     fn framed(length: u8) -> Vec<u8> {
         let mut bytes = vec![0, 0, 0, 0, length];
-        bytes.resize(PREFIX + usize::from(length), b'x');
+        bytes.resize(PREFIX_LEN + usize::from(length), b'x');
         bytes
     }
 
     #[tokio::test]
     async fn a_message_is_read_however_it_is_split() {
-        let whole = framed(9);
-        for cut in 0..whole.len() {
-            let frames = [whole[..cut].to_vec(), vec![], whole[cut..].to_vec()];
+        let message = framed(9);
+        for cut in 0..message.len() {
+            let frames = [message[..cut].to_vec(), vec![], message[cut..].to_vec()];
             assert_eq!(
                 read_frames(frames, 9).await,
                 Ok(Bytes::from("xxxxxxxxx")),
                 "cut at {cut}"
             );
         }
-        let bytes = whole.iter().map(|&byte| vec![byte]);
+        let bytes = message.iter().map(|&byte| vec![byte]);
         assert_eq!(read_frames(bytes, 9).await, Ok(Bytes::from("xxxxxxxxx")));
         assert_eq!(read_frames([framed(0)], 9).await, Ok(Bytes::new()));
     }
@@ -502,17 +500,17 @@ mod tests {
     #[tokio::test]
     async fn a_message_in_one_frame_is_not_copied() {
         let frame = Bytes::from(framed(9));
-        let address = frame[PREFIX..].as_ptr();
-        let message = read(Frames([Ok(frame)].into()), 9).await.unwrap();
+        let address = frame[PREFIX_LEN..].as_ptr();
+        let message = read(MockBody([Ok(frame)].into()), 9).await.unwrap();
         assert_eq!(message.as_ptr(), address);
     }
 
     #[tokio::test]
-    async fn a_message_beyond_the_limit_is_refused_by_its_prefix() {
+    async fn an_oversized_message_is_rejected_by_its_prefix() {
         let status = read_frames([vec![0, 0, 0, 1, 0]], 255).await.unwrap_err();
         assert_eq!(status.code(), Code::ResourceExhausted);
         assert_eq!(
-            status.text(),
+            status.message(),
             "grpc: received message larger than max (256 vs. 255)"
         );
     }
@@ -531,17 +529,17 @@ mod tests {
         );
         assert_eq!(
             read_frames([framed(2), framed(2)], 9).await,
-            Err(error::TWO_MESSAGES)
+            Err(error::MULTIPLE_MESSAGES)
         );
         assert_eq!(
             read_frames([[framed(2), framed(2)].concat()], 9).await,
-            Err(error::TWO_MESSAGES)
+            Err(error::MULTIPLE_MESSAGES)
         );
-        let broken = Frames([Ok(framed(9)[..6].to_vec().into()), Err(error::CANCELED)].into());
+        let broken = MockBody([Ok(framed(9)[..6].to_vec().into()), Err(error::CANCELED)].into());
         assert_eq!(read(broken, 9).await, Err(error::CANCELED));
     }
 
-    /// What a body puts on the wire: its data frames, then its trailers.
+    /// Collects the data frames and trailers of a body.
     async fn collect(mut body: Body) -> (Vec<Bytes>, HeaderMap) {
         let mut data = Vec::new();
         let mut trailers = HeaderMap::new();
@@ -555,11 +553,11 @@ mod tests {
         (data, trailers)
     }
 
-    fn message_of(frames: &[Bytes]) -> Bytes {
+    fn message_from(frames: &[Bytes]) -> Bytes {
         let bytes = frames.concat();
-        let length = u32::from_be_bytes(bytes[1..PREFIX].try_into().unwrap()) as usize;
-        assert_eq!((bytes[0], bytes.len()), (0, PREFIX + length));
-        Bytes::from(bytes).slice(PREFIX..)
+        let length = u32::from_be_bytes(bytes[1..PREFIX_LEN].try_into().unwrap()) as usize;
+        assert_eq!((bytes[0], bytes.len()), (0, PREFIX_LEN + length));
+        Bytes::from(bytes).slice(PREFIX_LEN..)
     }
 
     fn records(count: i64, value: &[u8]) -> Vec<Record> {
@@ -577,29 +575,29 @@ mod tests {
         (0..count).map(record).collect()
     }
 
-    fn frame_of(count: i64, more: bool) -> RangeFrame {
+    fn summary_with(count: i64, more: bool) -> RangeSummary {
         let header = ResponseHeader {
             cluster_id: u64::MAX,
             member_id: 1,
             revision: 1 << 40,
             raft_term: 0,
         };
-        RangeFrame {
+        RangeSummary {
             header: Some(header),
             more,
             count,
         }
     }
 
-    fn body_of(frame: &RangeFrame, records: Vec<Record>, wrapped: bool) -> Body {
-        range_response(frame, records, wrapped).expect("it is short enough")
+    fn range_body(summary: &RangeSummary, records: Vec<Record>, wrapped: bool) -> Body {
+        range_response(summary, records, wrapped).expect("the response is within the limit")
     }
 
-    /// A message that claims to have this length, and must never be encoded.
+    /// A message that reports the given length, and panics if it is encoded.
     #[derive(Debug)]
-    struct Claimed(usize);
+    struct FakeLength(usize);
 
-    impl Message for Claimed {
+    impl Message for FakeLength {
         fn encode_raw(&self, _buffer: &mut impl BufMut) {
             panic!("a message of {} bytes was encoded", self.0);
         }
@@ -622,29 +620,29 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_too_long_to_be_sent_is_refused_before_it_is_encoded() {
-        for length in [MAX_MESSAGE + 1, 1 << 32, 128 << 32] {
-            let status = frame_of_data(&Claimed(length)).unwrap_err();
+    fn an_oversized_response_is_rejected_before_encoding() {
+        for length in [MAX_MESSAGE_BYTES + 1, 1 << 32, 128 << 32] {
+            let status = try_frame(&FakeLength(length)).unwrap_err();
             assert_eq!(status.code(), Code::ResourceExhausted);
             assert_eq!(
-                status.text(),
+                status.message(),
                 format!("grpc: trying to send message larger than max ({length} vs. 2147483647)")
             );
         }
-        assert_eq!(check_length(MAX_MESSAGE), Ok(()));
+        assert_eq!(check_length(MAX_MESSAGE_BYTES), Ok(()));
     }
 
     #[test]
-    fn a_list_too_long_to_be_sent_is_refused() {
-        // All clones of one record, so that the test needs next to no memory.
+    fn an_oversized_range_response_is_rejected() {
+        // Clone a single record, so that the test needs almost no memory.
         let record = records(1, &vec![7; 1 << 20]).remove(0);
-        let refused = |count| {
-            let list = List::new(&RangeFrame::default(), vec![record.clone(); count], true);
-            list.err().map(|status| status.code())
+        let error_code = |count| {
+            let encoder = RangeEncoder::new(&RangeSummary::default(), vec![record.clone(); count], true);
+            encoder.err().map(|status| status.code())
         };
-        assert_eq!(refused(2047), None);
-        assert_eq!(refused(2048), Some(Code::ResourceExhausted));
-        assert_eq!(refused(4097), Some(Code::ResourceExhausted));
+        assert_eq!(error_code(2047), None);
+        assert_eq!(error_code(2048), Some(Code::ResourceExhausted));
+        assert_eq!(error_code(4097), Some(Code::ResourceExhausted));
     }
 
     #[test]
@@ -655,7 +653,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_range_answer_has_the_same_encoding_as_with_prost() {
+    async fn range_encoding_matches_prost() {
         for (count, value, more) in [
             (0, 0, false),
             (1, 0, true),
@@ -664,56 +662,56 @@ mod tests {
             (300, 3000, true),
         ] {
             let records = records(count, &vec![b'v'; value]);
-            let frame = frame_of(count * 1000, more);
+            let summary = summary_with(count * 1000, more);
             let expected = RangeResponse {
-                header: frame.header,
+                header: summary.header,
                 kvs: records.iter().map(Record::to_key_value).collect(),
                 more,
                 count: count * 1000,
             };
-            let (data, trailers) = collect(body_of(&frame, records.clone(), false)).await;
-            assert_eq!(message_of(&data), expected.encode_to_vec());
+            let (data, trailers) = collect(range_body(&summary, records.clone(), false)).await;
+            assert_eq!(message_from(&data), expected.encode_to_vec());
             assert_eq!(trailers, success());
 
-            let (data, _) = collect(body_of(&frame, records, true)).await;
+            let (data, _) = collect(range_body(&summary, records, true)).await;
             let wrapped = RangeStreamResponse {
                 range_response: Some(expected),
             };
-            assert_eq!(message_of(&data), wrapped.encode_to_vec());
+            assert_eq!(message_from(&data), wrapped.encode_to_vec());
         }
     }
 
     #[tokio::test]
-    async fn a_long_answer_is_sent_in_pieces_of_limited_size() {
-        let (data, _) = collect(body_of(
-            &frame_of(1000, false),
+    async fn a_large_response_is_sent_in_bounded_chunks() {
+        let (data, _) = collect(range_body(
+            &summary_with(1000, false),
             records(1000, &[7; 1024]),
             false,
         ))
         .await;
-        assert!(data.len() > 4, "{} pieces", data.len());
-        assert!(data.iter().all(|piece| piece.len() <= CHUNK + 64));
-        let huge = records(3, &vec![7; 2 * CHUNK]);
-        let (data, _) = collect(body_of(&frame_of(3, false), huge, false)).await;
+        assert!(data.len() > 4, "{} chunks", data.len());
+        assert!(data.iter().all(|chunk| chunk.len() <= CHUNK_BYTES + 64));
+        let huge = records(3, &vec![7; 2 * CHUNK_BYTES]);
+        let (data, _) = collect(range_body(&summary_with(3, false), huge, false)).await;
         assert_eq!(data.len(), 3, "a record is never split");
     }
 
     #[tokio::test]
     async fn an_empty_message_is_sent_with_its_prefix() {
-        let (data, _) = collect(body_of(&RangeFrame::default(), Vec::new(), false)).await;
-        assert_eq!(data, [Bytes::from_static(&[0; PREFIX])]);
+        let (data, _) = collect(range_body(&RangeSummary::default(), Vec::new(), false)).await;
+        assert_eq!(data, [Bytes::from_static(&[0; PREFIX_LEN])]);
     }
 
     #[tokio::test]
-    async fn an_answer_in_pieces_ends_with_their_status_which_is_counted() {
+    async fn a_streaming_body_ends_with_its_status_and_records_it() {
         let method =
             &crate::metrics::methods(&Metrics::new().registrar(), false)[Rpc::Snapshot as usize];
         for (end, trailers, succeeded) in [
             (Some(Err(error::CANCELED)), failure(&error::CANCELED), 0),
             (None, success(), 1),
         ] {
-            let pieces = stream::iter([Ok(Bytes::from_static(b"piece"))].into_iter().chain(end));
-            let mut body = Streamed::new(pieces, method.begin().into_owned());
+            let chunks = stream::iter([Ok(Bytes::from_static(b"chunk"))].into_iter().chain(end));
+            let mut body = StreamingBody::new(chunks, method.begin().into_owned());
             assert!(body.frame().await.unwrap().unwrap().is_data());
             let last = body.frame().await.unwrap().unwrap();
             assert_eq!(last.into_trailers().unwrap(), trailers);
@@ -723,8 +721,8 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_consists_only_of_headers() {
-        let response = refuse(&error::EMPTY_KEY);
+    fn an_error_response_is_trailers_only() {
+        let response = error_response(&error::EMPTY_KEY);
         assert!(response.body().is_end_stream());
         let headers = response.headers();
         assert_eq!(headers["content-type"], "application/grpc");

@@ -1,6 +1,7 @@
-//! The Election service: the client with the oldest key under a name leads. The key's value is what the leader says.
+//! The Election service. The client with the oldest key under the election's name is the leader, and that key holds the
+//! proclaimed value.
 //!
-//! To act as the leader, a client compares the key's revision of creation in the same transaction (docs/guarantees.md).
+//! To act as the leader, a client compares the key's create revision in the same transaction (docs/guarantees.md).
 
 use std::task::{Poll, ready};
 
@@ -18,28 +19,28 @@ use holdfast_store::watch::{KeyRange, end_of_prefix};
 use tokio::sync::mpsc;
 
 use super::error::{self, Status};
-use super::follow::{self, Inside, Watching};
-use super::{Context, Outcome, Rpc, Service, codec};
+use super::follow::{self, LocalClient, Watcher};
+use super::{Context, Reply, Rpc, Service, codec};
 
-/// How many responses may wait until the client takes them.
-const UNREAD: usize = 16;
+/// The number of `Observe` responses buffered for a slow client.
+const OBSERVE_BUFFER: usize = 16;
 
-/// Answers `Campaign`, once the caller leads.
+/// Handles `Campaign`. Responds once the caller is the leader.
 pub(super) async fn campaign(
     service: &Service,
     context: &Context,
     request: CampaignRequest,
-) -> Result<Outcome, Status> {
-    let inside = Inside::new(service, context);
-    let lease = inside.lease(service, request.lease).await?;
-    let key: Bytes = follow::place(&request.name, lease).into();
+) -> Result<Reply, Status> {
+    let client = LocalClient::new(service, context);
+    let lease = client.lease(service, request.lease).await?;
+    let key: Bytes = follow::waiter_key(&request.name, lease).into();
     let put = PutRequest {
         key: key.clone(),
         value: request.value.clone(),
         lease,
         ..PutRequest::default()
     };
-    let own = RangeRequest {
+    let get_own_key = RangeRequest {
         key: key.clone(),
         ..RangeRequest::default()
     };
@@ -50,29 +51,29 @@ pub(super) async fn campaign(
         lease,
     };
     let mut candidacy = Candidacy {
-        inside: inside.alone(),
+        client: client.for_cleanup(),
         leader: None,
     };
-    let entered = inside
+    let enqueued = client
         .txn(TxnRequest {
             compare: vec![follow::created_at(&key, 0)],
             success: vec![follow::operation(Operation::RequestPut(put))],
-            failure: vec![follow::operation(Operation::RequestRange(own))],
+            failure: vec![follow::operation(Operation::RequestRange(get_own_key))],
         })
         .await?;
-    leader.rev = entered.header.map_or(0, |header| header.revision);
-    if let Some(before) = follow::found(&entered, 0).first() {
-        leader.rev = before.create_revision;
+    leader.rev = enqueued.header.map_or(0, |header| header.revision);
+    if let Some(existing) = follow::response(&enqueued, 0).first() {
+        leader.rev = existing.create_revision;
         candidacy.leader = Some(leader.clone());
-        if before.value != request.value {
-            say(&inside, &leader, request.value).await?;
+        if existing.value != request.value {
+            update_value(&client, &leader, request.value).await?;
         }
     }
     candidacy.leader = Some(leader.clone());
-    inside
-        .wait_for_turn(&follow::prefix(&request.name), leader.rev)
+    client
+        .wait_for_predecessors(&follow::prefix(&request.name), leader.rev)
         .await?;
-    let held = inside
+    let held = client
         .txn(TxnRequest {
             compare: vec![follow::created_at(&leader.key, leader.rev)],
             ..TxnRequest::default()
@@ -80,29 +81,29 @@ pub(super) async fn campaign(
         .await?;
     candidacy.leader = None;
     if !held.succeeded {
-        return Err(error::SESSION_EXPIRED_IN_ELECTION);
+        return Err(error::ELECTION_SESSION_EXPIRED);
     }
-    Ok(Outcome::of_message(&CampaignResponse {
-        header: entered.header,
+    Ok(Reply::unary(&CampaignResponse {
+        header: enqueued.header,
         leader: Some(leader),
     }))
 }
 
-/// Answers `Proclaim`.
+/// Handles `Proclaim`.
 pub(super) async fn proclaim(
     service: &Service,
     context: &Context,
     request: ProclaimRequest,
-) -> Result<Outcome, Status> {
+) -> Result<Reply, Status> {
     let leader = request.leader.ok_or(error::MISSING_LEADER_KEY)?;
-    let inside = Inside::new(service, context);
-    let header = say(&inside, &leader, request.value).await?;
-    Ok(Outcome::of_message(&ProclaimResponse { header }))
+    let client = LocalClient::new(service, context);
+    let header = update_value(&client, &leader, request.value).await?;
+    Ok(Reply::unary(&ProclaimResponse { header }))
 }
 
-/// Changes what a leader says, if it still leads.
-async fn say(
-    inside: &Inside,
+/// Updates the leader's value, if it is still the leader.
+async fn update_value(
+    client: &LocalClient,
     leader: &LeaderKey,
     value: Bytes,
 ) -> Result<Option<ResponseHeader>, Status> {
@@ -112,53 +113,53 @@ async fn say(
         lease: leader.lease,
         ..PutRequest::default()
     };
-    let said = inside
+    let response = client
         .txn(TxnRequest {
             compare: vec![follow::created_at(&leader.key, leader.rev)],
             success: vec![follow::operation(Operation::RequestPut(put))],
             failure: Vec::new(),
         })
         .await?;
-    if said.succeeded {
-        Ok(said.header)
+    if response.succeeded {
+        Ok(response.header)
     } else {
-        Err(error::NOT_ELECTED)
+        Err(error::ELECTION_NOT_LEADER)
     }
 }
 
-/// Answers `Leader`.
+/// Handles `Leader`.
 pub(super) async fn leader(
     service: &Service,
     context: &Context,
     request: LeaderRequest,
-) -> Result<Outcome, Status> {
-    let inside = Inside::new(service, context);
-    let found = inside
-        .range(&follow::oldest(&follow::prefix(&request.name)))
+) -> Result<Reply, Status> {
+    let client = LocalClient::new(service, context);
+    let response = client
+        .range(&follow::first_created(&follow::prefix(&request.name)))
         .await?;
-    let kv = found.kvs.into_iter().next().ok_or(error::NOBODY_ELECTED)?;
-    Ok(Outcome::of_message(&LeaderResponse {
-        header: found.header,
+    let kv = response.kvs.into_iter().next().ok_or(error::ELECTION_NO_LEADER)?;
+    Ok(Reply::unary(&LeaderResponse {
+        header: response.header,
         kv: Some(kv),
     }))
 }
 
-/// Answers `Resign`. If the caller does not lead any more, nothing happens.
+/// Handles `Resign`. Has no effect if the caller is no longer the leader.
 pub(super) async fn resign(
     service: &Service,
     context: &Context,
     request: ResignRequest,
-) -> Result<Outcome, Status> {
+) -> Result<Reply, Status> {
     let leader = request.leader.ok_or(error::MISSING_LEADER_KEY)?;
-    let inside = Inside::new(service, context);
-    let resigned = inside.txn(follow::remove(&leader.key, leader.rev)).await?;
+    let client = LocalClient::new(service, context);
+    let resigned = client.txn(follow::remove(&leader.key, leader.rev)).await?;
     let header = resigned.header;
-    Ok(Outcome::of_message(&ResignResponse { header }))
+    Ok(Reply::unary(&ResignResponse { header }))
 }
 
-/// A candidate that waits. A call that stops waiting, also because its client is gone, resigns.
+/// A waiting candidate. Resigns on drop, that is, if the call fails or is canceled.
 struct Candidacy {
-    inside: Inside,
+    client: LocalClient,
     leader: Option<LeaderKey>,
 }
 
@@ -167,13 +168,13 @@ impl Drop for Candidacy {
         let Some(leader) = self.leader.take() else {
             return;
         };
-        let inside = self.inside.alone();
-        // The call is over, so nobody waits for this. If it fails, the key ends with its lease.
+        let client = self.client.for_cleanup();
+        // The call has ended, so this runs in the background. If it fails, the key expires with its lease.
         tokio::spawn(async move {
-            let resigned = inside.txn(follow::remove(&leader.key, leader.rev)).await;
+            let resigned = client.txn(follow::remove(&leader.key, leader.rev)).await;
             if let Err(error) = resigned {
                 tracing::debug!(
-                    reason = error.text(),
+                    reason = error.message(),
                     "cannot remove the key of a candidate that has left the election"
                 );
             }
@@ -181,77 +182,77 @@ impl Drop for Candidacy {
     }
 }
 
-/// Answers `Observe`: the leader, and everything that it or the next ones say.
+/// Handles `Observe`: streams the values of the current leader and its successors.
 pub(super) async fn observe(
     service: &Service,
     context: &Context,
     request: LeaderRequest,
-) -> Result<Outcome, Status> {
-    let inside = Inside::new(service, context);
-    let (news, mut unread) = mpsc::channel::<News>(UNREAD);
+) -> Result<Reply, Status> {
+    let client = LocalClient::new(service, context);
+    let (updates, mut receiver) = mpsc::channel::<Update>(OBSERVE_BUFFER);
     let prefix = follow::prefix(&request.name);
-    let method = service.counters(Rpc::Observe);
-    // As in etcd, who may not see the leader sees a stream without news.
+    let method = service.method_metrics(Rpc::Observe);
+    // As in etcd, a caller without read permission gets an empty stream.
     let end = end_of_prefix(&prefix);
-    context.guard.read(&prefix, &end)?;
-    let asked = Access::Read(&prefix, &end);
-    if service.node.permit(&context.call, asked).await.is_err() {
-        return Ok(Outcome::of_messages(method, stream::empty()));
+    context.guard.check_read(&prefix, &end)?;
+    let access = Access::Read(&prefix, &end);
+    if service.node.permit(&context.call, access).await.is_err() {
+        return Ok(Reply::streaming(method, stream::empty()));
     }
-    // This task ends with the call, when nobody takes its news any more.
+    // The task exits when the call ends and drops the receiver.
     tokio::spawn(async move {
-        let ended = tokio::select! {
-            ended = tell(&inside, &prefix, &news) => ended,
-            () = news.closed() => return,
+        let result = tokio::select! {
+            result = send_updates(&client, &prefix, &updates) => result,
+            () = updates.closed() => return,
         };
-        if let Err(status) = ended {
-            let _ = news.send(Err(status)).await;
+        if let Err(status) = result {
+            let _ = updates.send(Err(status)).await;
         }
     });
     let (guard, guarded) = (context.guard.clone(), follow::prefix(&request.name));
     let messages = stream::poll_fn(move |context| {
-        let news = ready!(unread.poll_recv(context)).unwrap_or(Err(error::STOPPED));
-        // The guard may have come into force since the stream began.
-        let news = guard.read(&guarded, &end).and(news);
-        Poll::Ready(Some(news.map(|response| codec::frame(&response))))
+        let updates = ready!(receiver.poll_recv(context)).unwrap_or(Err(error::STOPPED));
+        // The guard may have become active since the stream was opened.
+        let updates = guard.check_read(&guarded, &end).and(updates);
+        Poll::Ready(Some(updates.map(|response| codec::frame(&response))))
     });
-    Ok(Outcome::of_messages(method, messages))
+    Ok(Reply::streaming(method, messages))
 }
 
-type News = Result<LeaderResponse, Status>;
+type Update = Result<LeaderResponse, Status>;
 
-/// Sends the news of one leader after the other.
-async fn tell(inside: &Inside, prefix: &[u8], news: &mpsc::Sender<News>) -> Result<(), Status> {
+/// Sends the values of each successive leader.
+async fn send_updates(client: &LocalClient, prefix: &[u8], updates: &mpsc::Sender<Update>) -> Result<(), Status> {
     let end = end_of_prefix(prefix);
     loop {
-        let found = inside.range(&follow::oldest(prefix)).await?;
-        let mut header = found.header.unwrap_or_default();
-        let kv = match found.kvs.into_iter().next() {
+        let response = client.range(&follow::first_created(prefix)).await?;
+        let mut header = response.header.unwrap_or_default();
+        let kv = match response.kvs.into_iter().next() {
             Some(kv) => kv,
             None => {
                 let range = KeyRange::new(prefix, &end);
-                let mut watching = Watching::new(inside, range, header.revision + 1);
-                let Some((seen, kv)) = first_put(inside, &mut watching).await? else {
+                let mut watcher = Watcher::new(client, range, header.revision + 1);
+                let Some((batch, kv)) = first_put(client, &mut watcher).await? else {
                     continue;
                 };
                 header = ResponseHeader {
                     revision: kv.mod_revision,
-                    ..seen
+                    ..batch
                 };
                 kv
             }
         };
         let range = KeyRange::new(&kv.key, &[]);
         let from = header.revision + 1;
-        send(news, header, kv).await?;
-        let mut watching = Watching::new(inside, range, from);
-        'leader: while let Some(seen) = inside.in_time(watching.next()).await?? {
-            for event in seen.events {
+        send(updates, header, kv).await?;
+        let mut watcher = Watcher::new(client, range, from);
+        'leader: while let Some(batch) = client.with_deadline(watcher.next()).await?? {
+            for event in batch.events {
                 if follow::is_delete(&event) {
                     break 'leader;
                 }
                 if let Some(kv) = event.kv {
-                    send(news, seen.header, kv).await?;
+                    send(updates, batch.header, kv).await?;
                 }
             }
         }
@@ -259,7 +260,7 @@ async fn tell(inside: &Inside, prefix: &[u8], news: &mpsc::Sender<News>) -> Resu
 }
 
 async fn send(
-    news: &mpsc::Sender<News>,
+    updates: &mpsc::Sender<Update>,
     header: ResponseHeader,
     kv: KeyValue,
 ) -> Result<(), Status> {
@@ -267,21 +268,21 @@ async fn send(
         header: Some(header),
         kv: Some(kv),
     };
-    news.send(Ok(response)).await.map_err(|_| error::CANCELED)
+    updates.send(Ok(response)).await.map_err(|_| error::CANCELED)
 }
 
-/// The first put that a watcher sees; none if a compaction ended the watcher.
+/// Returns the first put event, or `None` if a compaction canceled the watcher.
 async fn first_put(
-    inside: &Inside,
-    watching: &mut Watching,
+    client: &LocalClient,
+    watcher: &mut Watcher,
 ) -> Result<Option<(ResponseHeader, KeyValue)>, Status> {
-    while let Some(seen) = inside.in_time(watching.next()).await?? {
-        let mut puts = seen
+    while let Some(batch) = client.with_deadline(watcher.next()).await?? {
+        let mut puts = batch
             .events
             .into_iter()
             .filter(|event| !follow::is_delete(event));
         if let Some(kv) = puts.next().and_then(|event| event.kv) {
-            return Ok(Some((seen.header, kv)));
+            return Ok(Some((batch.header, kv)));
         }
     }
     Ok(None)

@@ -1,7 +1,4 @@
-//! Ends streams: at the client's deadline, and, if they asked for a leader, when there has been none for long.
-//!
-//! Opening a stream again costs more than repeating a request. So an open stream is cut only when this member has found
-//! no leader three times in a row, one election timeout apart, as in etcd.
+//! Cancels streams at the client's deadline and, if they require a leader, when the member has lost its leader.
 
 use std::pin::Pin;
 use std::sync::Weak;
@@ -15,37 +12,38 @@ use tokio::sync::watch;
 use super::Service;
 use super::error::{self, Status};
 
-/// How often in a row no leader is found before streams are cut.
-const LOOKS: u32 = 3;
+/// The number of consecutive checks without a leader after which streams are canceled.
+const MAX_NO_LEADER_CHECKS: u32 = 3;
 
-/// Cuts the streams that asked for a leader. There is one for each service.
-pub(super) struct Cuts(watch::Sender<()>);
+/// Notifies the streams that require a leader that there is none.
+pub(super) struct LeaderLossNotifier(watch::Sender<()>);
 
-impl Default for Cuts {
+impl Default for LeaderLossNotifier {
     fn default() -> Self {
         Self(watch::Sender::new(()))
     }
 }
 
-/// Pieces of an answer that end when `end` is ready.
-pub(super) struct Ending<S> {
-    pieces: S,
+/// A response stream that fails when `end` completes.
+pub(super) struct Cancellable<S> {
+    chunks: S,
     end: Pin<Box<dyn Future<Output = Status> + Send>>,
 }
 
-impl<S> Ending<S> {
-    /// Ends `pieces` after `timeout`, and at the next cut if it needs a leader. Called where its connection runs.
+impl<S> Cancellable<S> {
+    /// Cancels `chunks` after `timeout` and, if `require_leader`, at the next notification of `leader_loss`. Must be
+    /// called on the connection's runtime.
     pub(super) fn new(
-        pieces: S,
+        chunks: S,
         timeout: Option<Duration>,
-        cuts: &Cuts,
-        needs_leader: bool,
+        leader_loss: &LeaderLossNotifier,
+        require_leader: bool,
     ) -> Self {
-        let cut = needs_leader.then(|| cuts.0.subscribe());
-        let cut = async move {
-            // Without a sender, the service is gone, and the stream is about to end anyway.
-            if let Some(mut cut) = cut
-                && cut.changed().await.is_ok()
+        let leader_lost = require_leader.then(|| leader_loss.0.subscribe());
+        let leader_lost = async move {
+            // If the sender was dropped, the service is shutting down and the stream is about to end anyway.
+            if let Some(mut leader_lost) = leader_lost
+                && leader_lost.changed().await.is_ok()
             {
                 return error::NO_LEADER;
             }
@@ -53,20 +51,20 @@ impl<S> Ending<S> {
         };
         let end = async move {
             match timeout {
-                Some(timeout) => tokio::time::timeout(timeout, cut)
+                Some(timeout) => tokio::time::timeout(timeout, leader_lost)
                     .await
                     .unwrap_or(error::DEADLINE_EXCEEDED),
-                None => cut.await,
+                None => leader_lost.await,
             }
         };
         Self {
-            pieces,
+            chunks,
             end: Box::pin(end),
         }
     }
 }
 
-impl<S> Stream for Ending<S>
+impl<S> Stream for Cancellable<S>
 where
     S: Stream<Item = Result<Bytes, Status>> + Unpin,
 {
@@ -76,13 +74,13 @@ where
         let this = self.get_mut();
         match this.end.as_mut().poll(context) {
             Poll::Ready(status) => Poll::Ready(Some(Err(status))),
-            Poll::Pending => Pin::new(&mut this.pieces).poll_next(context),
+            Poll::Pending => Pin::new(&mut this.chunks).poll_next(context),
         }
     }
 }
 
 /// Looks after the leader, and cuts streams when there has been none for long. Ends with the service.
-pub(super) async fn look_after_leader(service: Weak<Service>, election_timeout: Duration) {
+pub(super) async fn monitor_leader(service: Weak<Service>, election_timeout: Duration) {
     let mut missing = 0;
     loop {
         tokio::time::sleep(election_timeout).await;
@@ -94,12 +92,12 @@ pub(super) async fn look_after_leader(service: Weak<Service>, election_timeout: 
             continue;
         }
         missing += 1;
-        if missing >= LOOKS {
-            service.cuts.0.send_replace(());
+        if missing >= MAX_NO_LEADER_CHECKS {
+            service.leader_loss.0.send_replace(());
         }
-        if missing == LOOKS {
+        if missing == MAX_NO_LEADER_CHECKS {
             tracing::warn!(
-                "no leader for three election timeouts: ending the streams that need a leader"
+                "no leader for three election timeouts: canceling the streams that require a leader"
             );
         }
     }
@@ -112,36 +110,36 @@ mod tests {
 
     use super::*;
 
-    /// An answer that has nothing to say and never ends.
-    type Silent = stream::Pending<Result<Bytes, Status>>;
+    /// A response stream that never yields.
+    type PendingStream = stream::Pending<Result<Bytes, Status>>;
 
-    /// Code and text of the end; nothing if it does not come.
-    async fn end(mut pieces: Ending<Silent>) -> Option<(Code, String)> {
-        let end = tokio::time::timeout(Duration::from_millis(200), pieces.next()).await;
+    /// Returns the code and message that end the stream, or `None` if it stays open.
+    async fn end(mut chunks: Cancellable<PendingStream>) -> Option<(Code, String)> {
+        let end = tokio::time::timeout(Duration::from_millis(200), chunks.next()).await;
         let status = end.ok()?.unwrap().unwrap_err();
-        Some((status.code(), status.text().to_owned()))
+        Some((status.code(), status.message().to_owned()))
     }
 
     #[tokio::test]
-    async fn a_cut_ends_only_streams_that_need_a_leader_and_a_deadline_ends_any() {
-        let cuts = Cuts::default();
-        let (soon, late) = (Duration::from_millis(1), Duration::from_secs(600));
-        let answers = [
-            Ending::new(stream::pending(), None, &cuts, true),
-            Ending::new(stream::pending(), Some(late), &cuts, true),
-            Ending::new(stream::pending(), None, &cuts, false),
-            Ending::new(stream::pending(), Some(soon), &cuts, false),
+    async fn leader_loss_cancels_only_require_leader_streams_and_deadlines_cancel_any() {
+        let leader_loss = LeaderLossNotifier::default();
+        let (short, long) = (Duration::from_millis(1), Duration::from_secs(600));
+        let streams = [
+            Cancellable::new(stream::pending(), None, &leader_loss, true),
+            Cancellable::new(stream::pending(), Some(long), &leader_loss, true),
+            Cancellable::new(stream::pending(), None, &leader_loss, false),
+            Cancellable::new(stream::pending(), Some(short), &leader_loss, false),
         ];
-        cuts.0.send_replace(());
-        let told = |code, text: &str| Some((code, text.to_owned()));
-        let cut = told(Code::Unavailable, "etcdserver: no leader");
-        let deadline = told(Code::DeadlineExceeded, "context deadline exceeded");
-        for (answer, expected) in answers.into_iter().zip([cut.clone(), cut, None, deadline]) {
-            assert_eq!(end(answer).await, expected);
+        leader_loss.0.send_replace(());
+        let status = |code, message: &str| Some((code, message.to_owned()));
+        let leader_lost = status(Code::Unavailable, "etcdserver: no leader");
+        let deadline = status(Code::DeadlineExceeded, "context deadline exceeded");
+        for (stream, expected) in streams.into_iter().zip([leader_lost.clone(), leader_lost, None, deadline]) {
+            assert_eq!(end(stream).await, expected);
         }
-        // A cut ends only streams that are open.
+        // A notification does not affect streams that are opened later.
         assert_eq!(
-            end(Ending::new(stream::pending(), None, &cuts, true)).await,
+            end(Cancellable::new(stream::pending(), None, &leader_loss, true)).await,
             None
         );
     }

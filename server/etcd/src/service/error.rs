@@ -1,7 +1,7 @@
-//! Refusals and faults as etcd's codes and texts; no other file writes an etcd message.
+//! gRPC statuses with etcd's codes and messages. All etcd error messages are defined here.
 //!
-//! Client libraries look errors up by their text, so every text here is byte-exact. `Unavailable` is kept for
-//! outcomes that the caller may retry; a definite rejection never uses it.
+//! Client libraries identify errors by their message, so these must match byte for byte. `Unavailable` is reserved for
+//! errors that the caller may retry; a definite rejection never uses it.
 
 use std::borrow::Cow;
 use std::convert::Infallible;
@@ -20,27 +20,27 @@ use tonic::Code;
 
 use super::Rpc;
 
-/// How a call ended if it did not succeed.
+/// The gRPC status of a failed call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
     code: Code,
-    text: Cow<'static, str>,
+    message: Cow<'static, str>,
 }
 
 impl Status {
-    /// A status whose text never changes; made without an allocation.
-    pub const fn fixed(code: Code, text: &'static str) -> Self {
+    /// Creates a status with a static message, without allocating.
+    pub const fn from_static(code: Code, message: &'static str) -> Self {
         Self {
             code,
-            text: Cow::Borrowed(text),
+            message: Cow::Borrowed(message),
         }
     }
 
-    /// A status whose text carries values; not for the hot path.
-    pub fn made(code: Code, text: String) -> Self {
+    /// Creates a status with a formatted message. Not for the hot path.
+    pub fn new(code: Code, message: String) -> Self {
         Self {
             code,
-            text: Cow::Owned(text),
+            message: Cow::Owned(message),
         }
     }
 
@@ -49,22 +49,22 @@ impl Status {
         self.code
     }
 
-    /// What the client reads.
-    pub fn text(&self) -> &str {
-        &self.text
+    /// The error message.
+    pub fn message(&self) -> &str {
+        &self.message
     }
 
-    /// The text as the `grpc-message` header carries it: bytes outside of printable ASCII, and `%`, as `%XX`.
-    pub fn header(&self) -> HeaderValue {
+    /// Returns the value of the `grpc-message` header, in which `%` and non-printable bytes are percent-encoded.
+    pub fn encoded_message(&self) -> HeaderValue {
         let is_plain = |byte: u8| (b' '..=b'~').contains(&byte) && byte != b'%';
-        let encoded = if self.text.bytes().all(is_plain) {
-            match &self.text {
-                Cow::Borrowed(text) => return HeaderValue::from_static(text),
-                Cow::Owned(text) => text.clone(),
+        let encoded = if self.message.bytes().all(is_plain) {
+            match &self.message {
+                Cow::Borrowed(message) => return HeaderValue::from_static(message),
+                Cow::Owned(message) => message.clone(),
             }
         } else {
-            let mut encoded = String::with_capacity(self.text.len() * 3);
-            for byte in self.text.bytes() {
+            let mut encoded = String::with_capacity(self.message.len() * 3);
+            for byte in self.message.bytes() {
                 if is_plain(byte) {
                     encoded.push(char::from(byte));
                 } else {
@@ -81,297 +81,295 @@ impl Status {
 
 /// A key is required and was empty.
 pub const EMPTY_KEY: Status =
-    Status::fixed(Code::InvalidArgument, "etcdserver: key is not provided");
+    Status::from_static(Code::InvalidArgument, "etcdserver: key is not provided");
 /// `ignore_value` or `ignore_lease` without a key; also an empty operation in a transaction.
-pub const KEY_NOT_FOUND: Status = Status::fixed(Code::InvalidArgument, "etcdserver: key not found");
+pub const KEY_NOT_FOUND: Status = Status::from_static(Code::InvalidArgument, "etcdserver: key not found");
 /// `ignore_value` with a value.
 pub const VALUE_PROVIDED: Status =
-    Status::fixed(Code::InvalidArgument, "etcdserver: value is provided");
+    Status::from_static(Code::InvalidArgument, "etcdserver: value is provided");
 /// `ignore_lease` with a lease.
 pub const LEASE_PROVIDED: Status =
-    Status::fixed(Code::InvalidArgument, "etcdserver: lease is provided");
-/// A write where the resource API keeps its objects. etcd has no such error.
-pub const GUARDED: Status = Status::fixed(
+    Status::from_static(Code::InvalidArgument, "etcdserver: lease is provided");
+/// A write to the keys of the Kubernetes API. etcd has no such error.
+pub const REGISTRY_WRITE_DENIED: Status = Status::from_static(
     Code::PermissionDenied,
-    "etcdserver: permission denied: keys under /registry/ belong to the resource API here; write them through it \
+    "etcdserver: permission denied: keys under /registry/ belong to the Kubernetes API here; write them through it \
      (kubectl), or start holdfast with --guard-registry=false",
 );
 /// An anonymous client reads keys of the Kubernetes API, or calls a maintenance RPC. etcd has no such error.
-pub const HIDDEN: Status = Status::fixed(Code::PermissionDenied, HIDDEN_TEXT);
-const HIDDEN_TEXT: &str = "etcdserver: permission denied: this store holds Kubernetes objects under /registry/, with every Secret. Log in, or \
-     show a certificate; the node's own will do: etcdctl --endpoints https://.. --cacert <data-dir>/pki/ca.crt --cert \
+pub const REGISTRY_READ_DENIED: Status = Status::from_static(Code::PermissionDenied, REGISTRY_READ_DENIED_MESSAGE);
+const REGISTRY_READ_DENIED_MESSAGE: &str = "etcdserver: permission denied: this store holds Kubernetes objects under /registry/, with every Secret. Authenticate as a user or with a client certificate, such as the node's own: etcdctl --endpoints https://.. --cacert <data-dir>/pki/ca.crt --cert \
      <data-dir>/pki/admin.crt --key <data-dir>/pki/admin.key. A range with /registry/holdfast/signing-key needs an administrator. Or start holdfast with \
      --guard-registry=false";
-/// A client that is not an administrator could get at the token signing key. etcd has no such error.
-pub const NEEDS_ADMIN: Status = Status::fixed(
+/// A client that is not an administrator could obtain the token signing key. etcd has no such error.
+pub const ADMIN_REQUIRED: Status = Status::from_static(
     Code::PermissionDenied,
     "etcdserver: permission denied: this could reveal /registry/holdfast/signing-key, which signs Kubernetes tokens. Use a \
      user with the role root, or a certificate with CN=root or O=system:masters",
 );
 /// A member is added to a node that no other member could reach. etcd has no such error.
-pub const NO_PEER_PORT: Status = Status::fixed(
+pub const NO_PEER_PORT: Status = Status::from_static(
     Code::FailedPrecondition,
     "etcdserver: this member has no peer port, so a new member could not reach it; restart it with --listen-peer-urls, and \
-     with --listen-api-urls if it is to go on serving the Kubernetes API",
+     with --listen-api-urls if it should continue to serve the Kubernetes API",
 );
-/// A request about a lease of the resource API. etcd has no such error.
-pub const GUARDED_LEASE: Status = Status::fixed(
+/// A request for a lease of the Kubernetes API. etcd has no such error.
+pub const REGISTRY_LEASE_DENIED: Status = Status::from_static(
     Code::PermissionDenied,
-    "etcdserver: permission denied: leases with negative ids belong to the resource API here, whose events end with \
-     them; use another id, or start holdfast with --guard-registry=false",
+    "etcdserver: permission denied: leases with negative ids belong to the Kubernetes API here, whose events expire with them; use another id, or start holdfast with --guard-registry=false",
 );
 /// More operations than `--max-txn-ops`.
-pub const TOO_MANY_OPS: Status = Status::fixed(
+pub const TOO_MANY_OPS: Status = Status::from_static(
     Code::InvalidArgument,
     "etcdserver: too many operations in txn request",
 );
-/// One path of a transaction writes a key twice.
-pub const DUPLICATE_KEY: Status = Status::fixed(
+/// One branch of a transaction writes a key twice.
+pub const DUPLICATE_KEY: Status = Status::from_static(
     Code::InvalidArgument,
     "etcdserver: duplicate key given in txn request",
 );
 /// The `client-api-version` metadata is not UTF-8.
-pub const INVALID_CLIENT_API_VERSION: Status = Status::fixed(
+pub const INVALID_CLIENT_API_VERSION: Status = Status::from_static(
     Code::InvalidArgument,
     "etcdserver: invalid client api version",
 );
 /// A sort order or target that does not exist.
 pub const INVALID_SORT_OPTION: Status =
-    Status::fixed(Code::InvalidArgument, "etcdserver: invalid sort option");
+    Status::from_static(Code::InvalidArgument, "etcdserver: invalid sort option");
 /// Larger than `--max-request-bytes`.
 pub const TOO_LARGE: Status =
-    Status::fixed(Code::InvalidArgument, "etcdserver: request is too large");
+    Status::from_static(Code::InvalidArgument, "etcdserver: request is too large");
 /// The revision is compacted.
-pub const COMPACTED: Status = Status::fixed(
+pub const COMPACTED: Status = Status::from_static(
     Code::OutOfRange,
     "etcdserver: mvcc: required revision has been compacted",
 );
 /// The revision does not exist yet.
-pub const FUTURE_REVISION: Status = Status::fixed(
+pub const FUTURE_REVISION: Status = Status::from_static(
     Code::OutOfRange,
     "etcdserver: mvcc: required revision is a future revision",
 );
-/// No room for more data.
-pub const NO_SPACE: Status = Status::fixed(
+/// The storage quota is exhausted.
+pub const NO_SPACE: Status = Status::from_static(
     Code::ResourceExhausted,
     "etcdserver: mvcc: database space exceeded",
 );
-/// The alarm `CORRUPT` is on.
-pub const CORRUPT: Status = Status::fixed(Code::DataLoss, "etcdserver: corrupt cluster");
+/// The `CORRUPT` alarm is active.
+pub const CORRUPT: Status = Status::from_static(Code::DataLoss, "etcdserver: corrupt cluster");
 /// The backlog of proposals is full.
 pub const TOO_MANY_REQUESTS: Status =
-    Status::fixed(Code::ResourceExhausted, "etcdserver: too many requests");
-/// The cluster's level does not allow the request yet. etcd says no more than `not capable`.
-pub const NOT_CAPABLE: Status = Status::fixed(
+    Status::from_static(Code::ResourceExhausted, "etcdserver: too many requests");
+/// The cluster's feature level does not support the request yet. etcd's message is just `not capable`.
+pub const NOT_CAPABLE: Status = Status::from_static(
     Code::FailedPrecondition,
-    "etcdserver: not capable: some members run a version of Holdfast that does not know this request yet; upgrade them \
+    "etcdserver: not capable: some members run a version of Holdfast that does not support this request yet; upgrade them \
      first (holdfast status --cluster)",
 );
 /// The lease does not exist.
 pub const LEASE_NOT_FOUND: Status =
-    Status::fixed(Code::NotFound, "etcdserver: requested lease not found");
-/// The new lease has the id of another one.
+    Status::from_static(Code::NotFound, "etcdserver: requested lease not found");
+/// A lease with this ID already exists.
 pub const LEASE_EXISTS: Status =
-    Status::fixed(Code::FailedPrecondition, "etcdserver: lease already exists");
-/// The time to live is longer than any lease may have.
+    Status::from_static(Code::FailedPrecondition, "etcdserver: lease already exists");
+/// The TTL exceeds the maximum.
 pub const LEASE_TTL_TOO_LARGE: Status =
-    Status::fixed(Code::OutOfRange, "etcdserver: too large lease TTL");
-/// The lease of a client that waits for a lock has ended.
-pub const SESSION_EXPIRED: Status = Status::fixed(Code::Unknown, "mutex: session is expired");
-/// The lease of a candidate has ended. etcd does not check this.
-pub const SESSION_EXPIRED_IN_ELECTION: Status =
-    Status::fixed(Code::Unknown, "election: session expired");
-/// The request does not name the leader.
+    Status::from_static(Code::OutOfRange, "etcdserver: too large lease TTL");
+/// The lease of a client that is waiting for a lock has expired.
+pub const SESSION_EXPIRED: Status = Status::from_static(Code::Unknown, "mutex: session is expired");
+/// The lease of a candidate has expired. etcd does not check this.
+pub const ELECTION_SESSION_EXPIRED: Status =
+    Status::from_static(Code::Unknown, "election: session expired");
+/// The request has no leader key.
 pub const MISSING_LEADER_KEY: Status =
-    Status::fixed(Code::Unknown, "\"leader\" field must be provided");
-/// The caller does not lead any more.
-pub const NOT_ELECTED: Status = Status::fixed(Code::Unknown, "election: not leader");
+    Status::from_static(Code::Unknown, "\"leader\" field must be provided");
+/// The caller is no longer the leader of the election.
+pub const ELECTION_NOT_LEADER: Status = Status::from_static(Code::Unknown, "election: not leader");
 /// There is no leader in this election.
-pub const NOBODY_ELECTED: Status = Status::fixed(Code::Unknown, "election: no leader");
-/// A learner does not answer this call.
-pub const NOT_FOR_LEARNER: Status = Status::fixed(
+pub const ELECTION_NO_LEADER: Status = Status::from_static(Code::Unknown, "election: no leader");
+/// A learner does not serve this RPC.
+pub const NOT_SUPPORTED_FOR_LEARNER: Status = Status::from_static(
     Code::FailedPrecondition,
     "etcdserver: rpc not supported for learner",
 );
-/// Only the leader can give leadership away.
-pub const NOT_LEADER: Status = Status::fixed(Code::FailedPrecondition, "etcdserver: not leader");
-/// Only a voter can take over leadership.
-pub const BAD_TRANSFEREE: Status = Status::fixed(
+/// Only the leader can transfer leadership.
+pub const NOT_LEADER: Status = Status::from_static(Code::FailedPrecondition, "etcdserver: not leader");
+/// Leadership can only be transferred to a voter.
+pub const BAD_TRANSFEREE: Status = Status::from_static(
     Code::FailedPrecondition,
     "etcdserver: bad leader transferee",
 );
-/// The other member did not take over in time.
-pub const TRANSFER_TOO_SLOW: Status = Status::fixed(
+/// The transferee did not become the leader in time.
+pub const LEADER_TRANSFER_TIMEOUT: Status = Status::from_static(
     Code::Unknown,
     "etcdserver: request timed out, leader transfer took too long",
 );
-/// A new member has the id of another one.
-pub const MEMBER_EXISTS: Status = Status::fixed(
+/// A member with this ID already exists.
+pub const MEMBER_EXISTS: Status = Status::from_static(
     Code::FailedPrecondition,
     "etcdserver: member ID already exist",
 );
-/// An address belongs to another member.
-pub const PEER_URL_EXISTS: Status = Status::fixed(
+/// A peer URL belongs to another member.
+pub const PEER_URL_EXISTS: Status = Status::from_static(
     Code::FailedPrecondition,
     "etcdserver: Peer URLs already exists",
 );
 /// No member has the id, or it was removed.
-pub const MEMBER_NOT_FOUND: Status = Status::fixed(Code::NotFound, "etcdserver: member not found");
-/// The member to promote votes already.
-pub const MEMBER_NOT_LEARNER: Status = Status::fixed(
+pub const MEMBER_NOT_FOUND: Status = Status::from_static(Code::NotFound, "etcdserver: member not found");
+/// The member to promote is already a voter.
+pub const MEMBER_NOT_LEARNER: Status = Status::from_static(
     Code::FailedPrecondition,
     "etcdserver: can only promote a learner member",
 );
 /// More learners than `--max-learners`.
-pub const TOO_MANY_LEARNERS: Status = Status::fixed(
+pub const TOO_MANY_LEARNERS: Status = Status::from_static(
     Code::FailedPrecondition,
     "etcdserver: too many learner members in cluster",
 );
-/// After the change, the running members would be no quorum. By mistake, etcd sends code Unknown here. Its clients
-/// recognise the text and turn it into this code.
-pub const NOT_ENOUGH_STARTED: Status = Status::fixed(
+/// After the change, the started members would not form a quorum. etcd mistakenly sends `Unknown` here; its clients
+/// recognize the message and map it to this code.
+pub const NOT_ENOUGH_STARTED: Status = Status::from_static(
     Code::FailedPrecondition,
     "etcdserver: re-configuration failed due to not enough started members",
 );
 /// The learner to promote lags behind the leader.
-pub const LEARNER_NOT_READY: Status = Status::fixed(
+pub const LEARNER_NOT_READY: Status = Status::from_static(
     Code::FailedPrecondition,
     "etcdserver: can only promote a learner member which is in sync with leader",
 );
-/// The addresses of a member are invalid.
-pub const BAD_MEMBER_URLS: Status = Status::fixed(
+/// The peer URLs of a member are invalid.
+pub const BAD_MEMBER_URLS: Status = Status::from_static(
     Code::InvalidArgument,
     "etcdserver: given member URLs are invalid",
 );
-/// Too few members have been connected for long enough to allow a change of members.
-pub const UNHEALTHY: Status = Status::fixed(Code::Unavailable, "etcdserver: unhealthy cluster");
+/// Too few members have been connected for long enough to allow a membership change.
+pub const UNHEALTHY: Status = Status::from_static(Code::Unavailable, "etcdserver: unhealthy cluster");
 /// This member knows of no leader.
-pub const NO_LEADER: Status = Status::fixed(Code::Unavailable, "etcdserver: no leader");
-/// Leadership moved while the request ran.
-pub const LEADER_CHANGED: Status = Status::fixed(Code::Unavailable, "etcdserver: leader changed");
-/// The node is going down.
-pub const STOPPED: Status = Status::fixed(Code::Unavailable, "etcdserver: server stopped");
-/// The server's own time limit has passed.
-pub const TIMEOUT: Status = Status::fixed(Code::Unavailable, "etcdserver: request timed out");
-/// The client's time limit has passed. There is no prefix, because in etcd the text comes from Go's context.
+pub const NO_LEADER: Status = Status::from_static(Code::Unavailable, "etcdserver: no leader");
+/// The leader changed during the request.
+pub const LEADER_CHANGED: Status = Status::from_static(Code::Unavailable, "etcdserver: leader changed");
+/// The node is shutting down.
+pub const STOPPED: Status = Status::from_static(Code::Unavailable, "etcdserver: server stopped");
+/// The server's request timeout has expired.
+pub const TIMEOUT: Status = Status::from_static(Code::Unavailable, "etcdserver: request timed out");
+/// The client's deadline has expired. The message has no prefix, because in etcd it comes from Go's `context`.
 pub const DEADLINE_EXCEEDED: Status =
-    Status::fixed(Code::DeadlineExceeded, "context deadline exceeded");
-/// The client went away.
-pub const CANCELED: Status = Status::fixed(Code::Cancelled, "context canceled");
-/// An enum value of the maintenance service that does not exist.
-pub const UNKNOWN_METHOD: Status = Status::fixed(Code::Unknown, "etcdserver: unknown method");
-/// The version to go back to is none.
-pub const BAD_DOWNGRADE_FORMAT: Status = Status::fixed(
+    Status::from_static(Code::DeadlineExceeded, "context deadline exceeded");
+/// The client canceled the call.
+pub const CANCELED: Status = Status::from_static(Code::Cancelled, "context canceled");
+/// A maintenance request has an unknown action.
+pub const UNKNOWN_METHOD: Status = Status::from_static(Code::Unknown, "etcdserver: unknown method");
+/// The downgrade target is not a valid version.
+pub const BAD_DOWNGRADE_FORMAT: Status = Status::from_static(
     Code::InvalidArgument,
     "etcdserver: wrong downgrade target version format",
 );
-/// A cluster cannot go back to this version.
-pub const BAD_DOWNGRADE_TARGET: Status = Status::fixed(
+/// The cluster cannot be downgraded to this version.
+pub const BAD_DOWNGRADE_TARGET: Status = Status::from_static(
     Code::InvalidArgument,
     "etcdserver: invalid downgrade target version",
 );
-/// `RangeStream` supports only the order of keys.
-pub const STREAM_SORT: Status = Status::fixed(
+/// `RangeStream` only supports key order.
+pub const STREAM_SORT: Status = Status::from_static(
     Code::Unimplemented,
     "RangeStream does not support custom sort orders",
 );
 /// `RangeStream` does not filter.
-pub const STREAM_FILTER: Status = Status::fixed(
+pub const STREAM_FILTER: Status = Status::from_static(
     Code::Unimplemented,
     "RangeStream does not support revision filters",
 );
-/// The health service knows one service, the empty name.
-pub const UNKNOWN_SERVICE: Status = Status::fixed(Code::NotFound, "unknown service");
-/// The bytes are not a message of the type that the method takes.
-pub const MALFORMED: Status = Status::fixed(
+/// The health service only knows the empty service name.
+pub const UNKNOWN_SERVICE: Status = Status::from_static(Code::NotFound, "unknown service");
+/// The request cannot be decoded as the method's input type.
+pub const MALFORMED: Status = Status::from_static(
     Code::Internal,
     "grpc: failed to unmarshal the received message",
 );
-/// The stream ended before its one message was complete.
-pub const NO_MESSAGE: Status = Status::fixed(
+/// The stream ended before a complete message was received.
+pub const NO_MESSAGE: Status = Status::from_static(
     Code::Internal,
     "grpc: the request carries no complete message",
 );
-/// More than one message to a method that takes one.
-pub const TWO_MESSAGES: Status = Status::fixed(
+/// A unary request has more than one message.
+pub const MULTIPLE_MESSAGES: Status = Status::from_static(
     Code::Internal,
     "grpc: the request carries more than one message",
 );
 /// A compressed message.
 pub const COMPRESSED: Status =
-    Status::fixed(Code::Unimplemented, "grpc: compression not supported");
-/// The keys and values that a transaction or a range delete must return do not fit into one answer.
-pub const ANSWER_TOO_LONG: Status = Status::fixed(
+    Status::from_static(Code::Unimplemented, "grpc: compression not supported");
+/// The keys and values that a transaction or a range delete must return exceed the response size limit.
+pub const RESPONSE_TOO_LARGE: Status = Status::from_static(
     Code::ResourceExhausted,
-    "holdfast: the answer would have more than 256 MiB of keys and values; ask for less in one request",
+    "holdfast: the response would exceed 256 MiB of keys and values; request less data at a time",
 );
 /// The transaction would keep every member busy for too long.
-pub fn txn_reads_too_much(keys: u64, most: u64) -> Status {
-    Status::made(
+pub fn txn_reads_too_many_keys(keys: u64, limit: u64) -> Status {
+    Status::new(
         Code::InvalidArgument,
         format!(
-            "holdfast: the transaction reads {keys} keys, but only {most} are allowed; use smaller ranges, or several requests"
+            "holdfast: the transaction reads {keys} keys, but only {limit} are allowed; use smaller ranges, or several requests"
         ),
     )
 }
 
-/// The client did not read the rest of a long answer. Asking again is harmless, so libraries may do it.
-pub const UNREAD: Status = Status::fixed(
+/// The client stopped reading a large response. Retrying is safe.
+pub const RESPONSE_IDLE_TIMEOUT: Status = Status::from_static(
     Code::Unavailable,
-    "holdfast: the client read nothing of this answer for too long, so the rest was dropped",
+    "holdfast: the client stopped reading this response, so the rest was dropped",
 );
-/// The store could not be read; the cause is in the log of the node.
-pub const STORE_FAULT: Status =
-    Status::fixed(Code::Internal, "holdfast: the store could not be read");
+/// The store could not be read. The cause is in the node's log.
+pub const STORE_FAILURE: Status =
+    Status::from_static(Code::Internal, "holdfast: the store could not be read");
 
-/// A path of the gateway that belongs to no call.
-pub const NO_ROUTE: Status = Status::fixed(Code::NotFound, "Not Found");
-/// A call through the gateway that is not a POST.
-pub const NOT_POST: Status = Status::fixed(Code::Unimplemented, "Method Not Allowed");
+/// A gateway path that matches no RPC.
+pub const NO_ROUTE: Status = Status::from_static(Code::NotFound, "Not Found");
+/// A gateway request that is not a POST.
+pub const METHOD_NOT_ALLOWED: Status = Status::from_static(Code::Unimplemented, "Method Not Allowed");
 
-/// What a lock or an election answers if another service refuses. In etcd, they are clients of the other services, and
-/// clients lose the code.
-pub fn inner(status: &Status) -> Status {
+/// Replaces the code with `Unknown`. In etcd, the Lock and Election services are clients of the other services, and
+/// lose the code of the errors that they pass on.
+pub fn as_unknown(status: &Status) -> Status {
     Status {
         code: Code::Unknown,
-        text: status.text.clone(),
+        message: status.message.clone(),
     }
 }
 
-/// The JSON is invalid, or does not fit the request's type.
-pub fn bad_json(error: &impl std::fmt::Display) -> Status {
-    Status::made(Code::InvalidArgument, format!("proto: {error}"))
+/// The JSON is malformed, or does not match the request type.
+pub fn invalid_json(error: &impl std::fmt::Display) -> Status {
+    Status::new(Code::InvalidArgument, format!("proto: {error}"))
 }
 
 /// An invalid `Grpc-Timeout` header.
-pub fn bad_timeout(header: &str) -> Status {
-    Status::made(
+pub fn invalid_timeout(header: &str) -> Status {
+    Status::new(
         Code::InvalidArgument,
         format!("invalid grpc-timeout: {header}"),
     )
 }
 
 /// Too many watch streams are open for another one.
-pub const TOO_MANY_STREAMS: Status = Status::fixed(
+pub const TOO_MANY_STREAMS: Status = Status::from_static(
     Code::ResourceExhausted,
     "holdfast: too many watch streams are open",
 );
 
-/// The `cancel_reason` of a watcher that was not made. Client libraries look for these texts.
-pub const fn watch_refusal(why: Refused) -> &'static str {
-    match why {
-        Refused::Denied(denial) => watch_denial(denial),
+/// Returns the `cancel_reason` for a watcher that could not be created. Client libraries match these messages.
+pub const fn watch_rejected_reason(reason: Refused) -> &'static str {
+    match reason {
+        Refused::Denied(denial) => watch_denied_reason(denial),
         Refused::Revision => "etcdserver: mvcc: required revision has been compacted",
         Refused::EmptyRange => "mvcc: watcher range is empty",
         Refused::DuplicateId => "mvcc: duplicate watch ID provided on the WatchStream",
-        Refused::Hidden => HIDDEN_TEXT,
+        Refused::Hidden => REGISTRY_READ_DENIED_MESSAGE,
         Refused::TooMany => "holdfast: there is no memory for another watcher",
     }
 }
 
-/// The `cancel_reason` of a watcher that its client may not have. Unlike the other reasons, in etcd this is a whole gRPC
-/// error as Go prints it.
-pub const fn watch_denial(denial: AuthError) -> &'static str {
+/// Returns the `cancel_reason` for a watcher that is not authorized. Unlike the other reasons, etcd sends a complete
+/// gRPC error in Go's format here.
+pub const fn watch_denied_reason(denial: AuthError) -> &'static str {
     match denial {
         AuthError::InvalidToken => {
             "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token"
@@ -386,65 +384,64 @@ pub const fn watch_denial(denial: AuthError) -> &'static str {
     }
 }
 
-/// The message is longer than the receive limit; in the words of etcd's gRPC library.
-pub fn message_too_long(length: usize, limit: usize) -> Status {
-    Status::made(
+/// A request exceeds the receive limit. The message is grpc-go's.
+pub fn request_message_too_large(length: usize, limit: usize) -> Status {
+    Status::new(
         Code::ResourceExhausted,
         format!("grpc: received message larger than max ({length} vs. {limit})"),
     )
 }
 
-/// The answer is longer than a message may be; in the words of etcd's gRPC library.
-pub fn answer_too_long(length: usize, limit: usize) -> Status {
-    Status::made(
+/// A response exceeds the send limit. The message is grpc-go's.
+pub fn response_message_too_large(length: usize, limit: usize) -> Status {
+    Status::new(
         Code::ResourceExhausted,
         format!("grpc: trying to send message larger than max ({length} vs. {limit})"),
     )
 }
 
 /// The database could not be rewritten, and is unchanged.
-pub fn defragment_failed(why: &str) -> Status {
-    Status::made(Code::Internal, not_defragmented(why))
+pub fn defragment_failed(reason: &str) -> Status {
+    Status::new(Code::Internal, defragment_message(reason))
 }
 
-/// There is no room to rewrite the database.
-pub fn no_room_to_defragment(why: &str) -> Status {
-    Status::made(Code::ResourceExhausted, not_defragmented(why))
+/// There is not enough disk space to rewrite the database.
+pub fn defragment_no_space(reason: &str) -> Status {
+    Status::new(Code::ResourceExhausted, defragment_message(reason))
 }
 
-fn not_defragmented(why: &str) -> String {
-    format!("holdfast: the database was not defragmented: {why}")
+fn defragment_message(reason: &str) -> String {
+    format!("holdfast: the database was not defragmented: {reason}")
 }
 
-/// A snapshot could not be made or sent to its end; the reason is for people.
+/// A snapshot could not be created or sent completely.
 pub fn snapshot_failed(reason: &str) -> Status {
-    Status::made(
+    Status::new(
         Code::ResourceExhausted,
-        format!("holdfast: the snapshot was not made: {reason}"),
+        format!("holdfast: failed to create the snapshot: {reason}"),
     )
 }
 
-/// Holdfast has no versions of etcd to go back to.
-pub fn no_downgrade(level: u32) -> Status {
-    Status::made(
+/// Holdfast cannot be downgraded to an older etcd version.
+pub fn downgrade_unsupported(level: u32) -> Status {
+    Status::new(
         Code::Unimplemented,
         format!(
-            "holdfast: this cluster does not become an older etcd. Its members can go back to an older Holdfast that knows \
-             level {level}, the cluster's: stop one after the other, and start the older version on the same folder. To move \
+            "holdfast: this cluster cannot be downgraded to an older etcd. Its members can be rolled back to an older Holdfast that supports the cluster's feature level {level}: stop them one at a time, and start the older version on the same data directory. To move \
              to etcd, use a snapshot (etcdctl snapshot save)"
         ),
     )
 }
-/// A password that bcrypt cannot hash as a whole.
+/// A password exceeds bcrypt's maximum length.
 pub const PASSWORD_TOO_LONG: Status =
-    Status::fixed(Code::Unknown, "bcrypt: password length exceeds 72 bytes");
-/// No token can be made.
-pub const NO_RANDOMNESS: Status = Status::fixed(
+    Status::from_static(Code::Unknown, "bcrypt: password length exceeds 72 bytes");
+/// A token cannot be generated.
+pub const RNG_FAILURE: Status = Status::from_static(
     Code::Internal,
-    "holdfast: the system has no randomness for a token",
+    "holdfast: failed to generate a random token",
 );
-/// Tokens are made elsewhere: this member has only the public key.
-pub const CANNOT_SIGN: Status = Status::fixed(
+/// This member has only the public key, so it cannot issue tokens.
+pub const VERIFY_ONLY_KEY: Status = Status::from_static(
     Code::Unknown,
     "auth: token signing attempted with verify-only key",
 );
@@ -452,31 +449,31 @@ pub const CANNOT_SIGN: Status = Status::fixed(
 /// There is no such service, or no such method in it.
 pub fn unknown_method(path: &str) -> Status {
     let is_known = |service: &str| Rpc::ALL.iter().any(|rpc| rpc.names().0 == service);
-    let text = match path.trim_start_matches('/').rsplit_once('/') {
+    let message = match path.trim_start_matches('/').rsplit_once('/') {
         Some((service, method)) if is_known(service) => {
             format!("unknown method {method} for service {service}")
         }
         Some((service, _)) => format!("unknown service {service}"),
         None => format!("malformed method name: \"{path}\""),
     };
-    Status::made(Code::Unimplemented, text)
+    Status::new(Code::Unimplemented, message)
 }
 
 impl From<&RequestError> for Status {
-    fn from(refusal: &RequestError) -> Self {
-        match refusal {
+    fn from(rejection: &RequestError) -> Self {
+        match rejection {
             RequestError::KeyNotFound => KEY_NOT_FOUND,
             RequestError::LeaseNotFound(_) => LEASE_NOT_FOUND,
             RequestError::LeaseExists(_) => LEASE_EXISTS,
             RequestError::LeaderChanged => LEADER_CHANGED,
             RequestError::Compacted { .. } => COMPACTED,
             RequestError::FutureRevision { .. } => FUTURE_REVISION,
-            RequestError::ResponseTooLarge => ANSWER_TOO_LONG,
+            RequestError::ResponseTooLarge => RESPONSE_TOO_LARGE,
             RequestError::NoSpace => NO_SPACE,
             RequestError::Corrupt => CORRUPT,
             RequestError::MemberExists(_) => MEMBER_EXISTS,
             RequestError::PeerUrlExists(_) => PEER_URL_EXISTS,
-            // etcd has the same answer for both.
+            // etcd returns the same error for both.
             RequestError::MemberNotFound(_) | RequestError::MemberRemoved(_) => MEMBER_NOT_FOUND,
             RequestError::MemberNotLearner(_) => MEMBER_NOT_LEARNER,
             RequestError::TooManyLearners => TOO_MANY_LEARNERS,
@@ -489,7 +486,7 @@ impl From<&RequestError> for Status {
 impl From<AuthError> for Status {
     fn from(denial: AuthError) -> Self {
         use Code::{FailedPrecondition, InvalidArgument, PermissionDenied, Unauthenticated};
-        let (code, text) = match denial {
+        let (code, message) = match denial {
             AuthError::RootUserNotFound => {
                 (FailedPrecondition, "etcdserver: root user does not exist")
             }
@@ -517,7 +514,7 @@ impl From<AuthError> for Status {
                 InvalidArgument,
                 "etcdserver: authentication failed, invalid user ID or password",
             ),
-            // etcd does not translate this one.
+            // etcd does not map this error to a gRPC code.
             AuthError::NoPasswordUser => (
                 Code::Unknown,
                 "auth: authentication failed, password was given for no password user",
@@ -532,13 +529,13 @@ impl From<AuthError> for Status {
             AuthError::InvalidToken => (Unauthenticated, "etcdserver: invalid auth token"),
             AuthError::PermissionDenied => (PermissionDenied, "etcdserver: permission denied"),
         };
-        Self::fixed(code, text)
+        Self::from_static(code, message)
     }
 }
 
 impl From<Broken> for Status {
-    fn from(broken: Broken) -> Self {
-        match broken {
+    fn from(error: Broken) -> Self {
+        match error {
             Broken::Gone(_) => CANCELED,
             Broken::Crowded => TOO_MANY_REQUESTS,
         }
@@ -554,7 +551,7 @@ impl From<Infallible> for Status {
 impl From<CallError> for Status {
     fn from(error: CallError) -> Self {
         match error {
-            CallError::Refused(refusal) => Self::from(&refusal),
+            CallError::Refused(rejection) => Self::from(&rejection),
             CallError::TooManyRequests => TOO_MANY_REQUESTS,
             CallError::NotKnownToAll => NOT_CAPABLE,
             CallError::TooLarge => TOO_LARGE,
@@ -563,7 +560,7 @@ impl From<CallError> for Status {
             CallError::LeaderChanged => LEADER_CHANGED,
             CallError::Stopped => STOPPED,
             CallError::Timeout => TIMEOUT,
-            CallError::Store(_) => STORE_FAULT,
+            CallError::Store(_) => STORE_FAILURE,
         }
     }
 }
@@ -628,14 +625,14 @@ mod tests {
                 "malformed method name: \"/nothing\"",
             ),
         ];
-        for (status, text) in table {
-            assert_eq!((status.code(), status.text()), (Code::Unimplemented, text));
+        for (status, message) in table {
+            assert_eq!((status.code(), status.message()), (Code::Unimplemented, message));
         }
     }
 
     #[test]
-    fn every_refusal_and_fault_has_the_code_and_text_of_etcd() {
-        let gone = RequestError::Compacted {
+    fn call_errors_map_to_etcd_codes_and_messages() {
+        let compacted = RequestError::Compacted {
             requested: 1,
             compacted: 2,
         };
@@ -655,7 +652,7 @@ mod tests {
                 "etcdserver: requested lease not found",
             ),
             (
-                CallError::Refused(gone),
+                CallError::Refused(compacted),
                 11,
                 "etcdserver: mvcc: required revision has been compacted",
             ),
@@ -717,7 +714,7 @@ mod tests {
             (
                 CallError::NotKnownToAll,
                 9,
-                "etcdserver: not capable: some members run a version of Holdfast that does not know this request yet; \
+                "etcdserver: not capable: some members run a version of Holdfast that does not support this request yet; \
                  upgrade them first (holdfast status --cluster)",
             ),
             (CallError::TooLarge, 3, "etcdserver: request is too large"),
@@ -736,15 +733,15 @@ mod tests {
                 "holdfast: the store could not be read",
             ),
         ];
-        for (error, code, text) in table {
+        for (error, code, message) in table {
             let status = Status::from(error);
-            assert_eq!((status.code() as i32, status.text()), (code, text));
-            assert_eq!(status.header(), text, "etcd's texts travel as they are");
+            assert_eq!((status.code() as i32, status.message()), (code, message));
+            assert_eq!(status.encoded_message(), message, "etcd's messages need no encoding");
         }
     }
 
     #[test]
-    fn refused_requests_have_the_code_and_text_of_etcd() {
+    fn statuses_match_etcd_codes_and_messages() {
         let table = [
             (EMPTY_KEY, 3, "etcdserver: key is not provided"),
             (VALUE_PROVIDED, 3, "etcdserver: value is provided"),
@@ -792,13 +789,13 @@ mod tests {
                 "RangeStream does not support revision filters",
             ),
         ];
-        for (status, code, text) in table {
-            assert_eq!((status.code() as i32, status.text()), (code, text));
+        for (status, code, message) in table {
+            assert_eq!((status.code() as i32, status.message()), (code, message));
         }
     }
 
     #[test]
-    fn refused_watchers_get_the_same_reasons_as_in_etcd() {
+    fn watch_cancel_reasons_match_etcd() {
         let table = [
             (
                 Refused::Revision,
@@ -814,23 +811,23 @@ mod tests {
                 "rpc error: code = PermissionDenied desc = etcdserver: permission denied",
             ),
         ];
-        for (why, text) in table {
-            assert_eq!(watch_refusal(why), text);
+        for (reason, message) in table {
+            assert_eq!(watch_rejected_reason(reason), message);
         }
     }
 
     #[test]
-    fn texts_beyond_printable_ascii_are_percent_encoded() {
-        let status = Status::made(Code::Unknown, "100% \"ä\"\n".to_owned());
-        assert_eq!(status.header(), "100%25 \"%C3%A4\"%0A");
+    fn non_printable_messages_are_percent_encoded() {
+        let status = Status::new(Code::Unknown, "100% \"ä\"\n".to_owned());
+        assert_eq!(status.encoded_message(), "100%25 \"%C3%A4\"%0A");
     }
 
     #[test]
-    fn the_error_for_a_message_that_is_too_long_names_both_lengths() {
-        let status = message_too_long(2_097_153, 2_097_152);
+    fn message_too_large_error_includes_both_sizes() {
+        let status = request_message_too_large(2_097_153, 2_097_152);
         assert_eq!(status.code(), Code::ResourceExhausted);
         assert_eq!(
-            status.text(),
+            status.message(),
             "grpc: received message larger than max (2097153 vs. 2097152)"
         );
     }

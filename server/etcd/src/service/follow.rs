@@ -1,4 +1,4 @@
-//! Reads, writes and waits for keys inside the server, for the services that are built on keys: locks and elections.
+//! Helpers shared by the Lock and Election services, modeled on etcd's `concurrency` package.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,7 +9,7 @@ use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use holdfast_proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
 use holdfast_proto::etcd::etcdserverpb::request_op::Request as Operation;
-use holdfast_proto::etcd::etcdserverpb::response_op::Response as Answered;
+use holdfast_proto::etcd::etcdserverpb::response_op::Response as OpResponse;
 use holdfast_proto::etcd::etcdserverpb::{
     Compare, DeleteRangeRequest, LeaseGrantRequest, RangeRequest, RangeResponse, RequestOp,
     ResponseHeader, TxnRequest, TxnResponse,
@@ -23,71 +23,72 @@ use holdfast_store::types::CallError;
 use holdfast_store::watch::{Create, End, KeyRange, Listener, Told, end_of_prefix};
 
 use super::error::{self, Status};
-use super::guard::Guard;
+use super::guard::RegistryGuard;
 use super::{Context, Service, kv};
 
-/// Time to live of a lease that the server grants for a caller without one, in seconds; as in etcd.
-const OWN_LEASE: i64 = 60;
+/// The TTL in seconds of the lease that is granted for a caller without one, as in etcd.
+const DEFAULT_SESSION_TTL: i64 = 60;
 
-/// What a service does in the caller's name.
-pub(super) struct Inside {
+/// An in-process client that reads, writes and watches on behalf of a caller.
+pub(super) struct LocalClient {
     node: Node,
     caller: Caller,
-    /// The time limit of each step.
+    /// The timeout of each operation.
     timeout: Duration,
-    /// When the caller's own time is up.
-    until: Option<Instant>,
-    guard: Guard,
+    /// The caller's deadline.
+    deadline: Option<Instant>,
+    guard: RegistryGuard,
     queue_scans: Arc<Offload>,
 }
 
-impl Inside {
-    /// All steps together must meet the caller's own deadline, and each step the server's.
+impl LocalClient {
+    /// Creates a client. The caller's deadline applies to all operations together, and the server's timeout to each
+    /// one.
     pub(super) fn new(service: &Service, context: &Context) -> Self {
         Self {
             node: service.node.clone(),
             caller: context.call.caller.clone(),
             timeout: service.member.config.request_timeout,
-            until: context.client_left().map(|left| Instant::now() + left),
+            deadline: context.client_remaining().map(|remaining| Instant::now() + remaining),
             guard: context.guard.clone(),
             queue_scans: service.queue_scans.clone(),
         }
     }
 
-    /// The same to clean up, in the node's own name: the caller may be gone, or have lost its right.
-    pub(super) fn alone(&self) -> Self {
+    /// Returns a client that acts as the node itself, since the caller may have disconnected or lost its permissions.
+    pub(super) fn for_cleanup(&self) -> Self {
         Self {
             node: self.node.clone(),
             caller: Caller::Node,
             timeout: self.timeout,
-            until: None,
+            deadline: None,
             guard: self.guard.clone(),
             queue_scans: self.queue_scans.clone(),
         }
     }
 
     fn call(&self) -> Call {
-        let left = self
-            .until
-            .map(|until| until.saturating_duration_since(Instant::now()));
-        let timeout = left.map_or(self.timeout, |left| left.min(self.timeout));
+        let remaining = self
+            .deadline
+            .map(|deadline| deadline.saturating_duration_since(Instant::now()));
+        let timeout = remaining.map_or(self.timeout, |remaining| remaining.min(self.timeout));
         Call::of(self.caller.clone(), timeout)
     }
 
-    /// The keys of a range, of the newest state.
+    /// Performs a linearizable range read.
     pub(super) async fn range(&self, request: &RangeRequest) -> Result<RangeResponse, Status> {
-        let asked = Access::Read(&request.key, &request.range_end);
-        let view = self.node.read(&self.call(), asked, false).await;
-        let view = view.map_err(inner)?;
+        let access = Access::Read(&request.key, &request.range_end);
+        let view = self.node.read(&self.call(), access, false).await;
+        let view = view.map_err(call_error)?;
         let mut revision = view.revision;
-        let short = self
+        let inline = self
             .node
             .reader()
-            .range_within(&view, request, kv::SHORT_READ, &|| true);
+            .range_within(&view, request, kv::MAX_INLINE_READ_COST, &|| true);
         drop(view);
-        let found = match short {
-            Ok(Ok(Some(answer))) => Ok(Ok(answer)),
-            // Finding one's place among thousands of waiters must not hold up the other connections of this thread.
+        let result = match inline {
+            Ok(Ok(Some(output))) => Ok(Ok(output)),
+            // Scanning thousands of waiters must not block the other connections of this thread.
             Ok(Ok(None)) => {
                 self.node.metrics().lock_queue_scans.inc();
                 let (reader, request) = (self.node.reader().clone(), request.clone());
@@ -95,70 +96,70 @@ impl Inside {
                     let view = reader.view();
                     (view.revision, reader.range(&view, &request))
                 };
-                let (newer, found) = self.in_time(self.queue_scans.run(None, scan)).await??;
-                revision = newer;
-                found
+                let (scanned_revision, result) = self.with_deadline(self.queue_scans.run(None, scan)).await??;
+                revision = scanned_revision;
+                result
             }
-            Ok(Err(refusal)) => Ok(Err(refusal)),
+            Ok(Err(rejection)) => Ok(Err(rejection)),
             Err(error) => Err(error),
         };
-        self.guard.read(&request.key, &request.range_end)?;
-        let answer = found
-            .map_err(|error| kv::fault(&self.node, &error))?
-            .map_err(|refusal| error::inner(&Status::from(&refusal)))?;
+        self.guard.check_read(&request.key, &request.range_end)?;
+        let output = result
+            .map_err(|error| kv::store_failure(&self.node, &error))?
+            .map_err(|rejection| error::as_unknown(&Status::from(&rejection)))?;
         Ok(RangeResponse {
             header: Some(self.node.header(revision)),
-            kvs: answer.records.iter().map(Record::to_key_value).collect(),
-            more: answer.more,
-            count: answer.count,
+            kvs: output.records.iter().map(Record::to_key_value).collect(),
+            more: output.more,
+            count: output.count,
         })
     }
 
-    /// Carries out a transaction; its header is filled in.
+    /// Executes a transaction and fills in its response header.
     pub(super) async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Status> {
-        self.guard.txn(&request)?;
-        let answer = self.node.propose(&self.call(), Op::Txn(request)).await;
-        match answer.map_err(inner)? {
-            CommandResponse::Txn(mut answer) => {
-                let revision = answer.header.map_or(0, |header| header.revision);
-                answer.header = Some(self.node.header(revision));
-                Ok(answer)
+        self.guard.check_txn(&request)?;
+        let response = self.node.propose(&self.call(), Op::Txn(request)).await;
+        match response.map_err(call_error)? {
+            CommandResponse::Txn(mut response) => {
+                let revision = response.header.map_or(0, |header| header.revision);
+                response.header = Some(self.node.header(revision));
+                Ok(response)
             }
-            _ => Err(kv::mismatch()),
+            _ => Err(kv::unexpected_response()),
         }
     }
 
-    /// The lease that a caller names, or one that is granted for it.
-    pub(super) async fn lease(&self, service: &Service, named: i64) -> Result<i64, Status> {
-        if named != 0 {
-            return Ok(named);
+    /// Returns `requested_id`, or grants a new lease if it is 0.
+    pub(super) async fn lease(&self, service: &Service, requested_id: i64) -> Result<i64, Status> {
+        if requested_id != 0 {
+            return Ok(requested_id);
         }
         let request = LeaseGrantRequest {
-            ttl: OWN_LEASE,
+            ttl: DEFAULT_SESSION_TTL,
             id: 0,
         };
         let granted = service.grant_lease(&self.call(), request).await;
         granted
             .map(|granted| granted.id)
-            .map_err(|status| error::inner(&status))
+            .map_err(|status| error::as_unknown(&status))
     }
 
     /// Waits until no key with the prefix was created before the revision `created`.
-    pub(super) async fn wait_for_turn(&self, prefix: &[u8], created: i64) -> Result<(), Status> {
-        let newest_before = RangeRequest {
+    pub(super) async fn wait_for_predecessors(&self, prefix: &[u8], created: i64) -> Result<(), Status> {
+        let predecessor_request = RangeRequest {
             sort_order: SortOrder::Descend as i32,
             max_create_revision: created - 1,
-            ..oldest(prefix)
+            ..first_created(prefix)
         };
-        while let found = self.range(&newest_before).await?
-            && let Some(before) = found.kvs.first()
+        while let found = self.range(&predecessor_request).await?
+            && let Some(predecessor) = found.kvs.first()
         {
             let revision = found.header.map_or(0, |header| header.revision);
-            let mut watching = Watching::new(self, KeyRange::new(&before.key, &[]), revision + 1);
+            let mut watcher = Watcher::new(self, KeyRange::new(&predecessor.key, &[]), revision + 1);
             loop {
-                let events = self.in_time(watching.next()).await??;
-                // None: a compaction ended the watcher, so read the range again.
-                if events.is_none_or(|seen| seen.events.iter().any(is_delete)) {
+                let events = self.with_deadline(watcher.next()).await??;
+                // `None` means that a compaction canceled the watcher, so read the range again.
+                if events.is_none_or(|batch| batch.events.iter().any(is_delete)) {
                     break;
                 }
             }
@@ -166,24 +167,24 @@ impl Inside {
         Ok(())
     }
 
-    /// Waits for `future`, but only until the caller's time is up.
-    pub(super) async fn in_time<F: Future>(&self, future: F) -> Result<F::Output, Status> {
-        let Some(until) = self.until else {
+    /// Awaits `future` until the caller's deadline.
+    pub(super) async fn with_deadline<F: Future>(&self, future: F) -> Result<F::Output, Status> {
+        let Some(deadline) = self.deadline else {
             return Ok(future.await);
         };
-        tokio::time::timeout_at(until.into(), future)
+        tokio::time::timeout_at(deadline.into(), future)
             .await
             .map_err(|_| error::DEADLINE_EXCEEDED)
     }
 }
 
-/// The error of another service of this server, as etcd's locks and elections pass it on.
-fn inner(error: CallError) -> Status {
-    error::inner(&Status::from(error))
+/// Converts an error the way etcd's Lock and Election services pass it on.
+fn call_error(error: CallError) -> Status {
+    error::as_unknown(&Status::from(error))
 }
 
-/// Asks for the key with a prefix that was created first.
-pub(super) fn oldest(prefix: &[u8]) -> RangeRequest {
+/// Builds a request for the key with the lowest create revision under `prefix`.
+pub(super) fn first_created(prefix: &[u8]) -> RangeRequest {
     RangeRequest {
         key: prefix.to_vec().into(),
         range_end: end_of_prefix(prefix).into(),
@@ -194,8 +195,8 @@ pub(super) fn oldest(prefix: &[u8]) -> RangeRequest {
     }
 }
 
-/// The key of a client that takes part under a name: one for each lease.
-pub(super) fn place(name: &[u8], lease: i64) -> Vec<u8> {
+/// Returns the key of a lock waiter or election candidate. There is one per name and lease.
+pub(super) fn waiter_key(name: &[u8], lease: i64) -> Vec<u8> {
     let sign = if lease < 0 { "-" } else { "" };
     [
         name,
@@ -204,12 +205,12 @@ pub(super) fn place(name: &[u8], lease: i64) -> Vec<u8> {
     .concat()
 }
 
-/// What all keys under a name begin with.
+/// Returns the prefix of all keys of a lock or election.
 pub(super) fn prefix(name: &[u8]) -> Vec<u8> {
     [name, b"/"].concat()
 }
 
-/// A condition: the key was created at this revision. With 0, the condition is that there is no such key.
+/// Builds a comparison on the key's create revision. Revision 0 means that the key does not exist.
 pub(super) fn created_at(key: &[u8], revision: i64) -> Compare {
     Compare {
         result: CompareResult::Equal as i32,
@@ -220,7 +221,7 @@ pub(super) fn created_at(key: &[u8], revision: i64) -> Compare {
     }
 }
 
-/// Removes a key that was created at this revision. If somebody has made it again since, it stays.
+/// Builds a transaction that deletes a key, unless it has been recreated since revision `created`.
 pub(super) fn remove(key: &Bytes, created: i64) -> TxnRequest {
     let delete = DeleteRangeRequest {
         key: key.clone(),
@@ -233,51 +234,51 @@ pub(super) fn remove(key: &Bytes, created: i64) -> TxnRequest {
     }
 }
 
-/// An operation of a transaction.
+/// Wraps a request as a transaction operation.
 pub(super) fn operation(request: Operation) -> RequestOp {
     RequestOp {
         request: Some(request),
     }
 }
 
-/// The keys that an operation of a transaction found.
-pub(super) fn found(answer: &TxnResponse, place: usize) -> &[KeyValue] {
-    match answer
+/// Returns the keys read by the transaction's operation at `index`.
+pub(super) fn found(response: &TxnResponse, index: usize) -> &[KeyValue] {
+    match response
         .responses
-        .get(place)
+        .get(index)
         .and_then(|op| op.response.as_ref())
     {
-        Some(Answered::ResponseRange(range)) => &range.kvs,
+        Some(OpResponse::ResponseRange(range)) => &range.kvs,
         _ => &[],
     }
 }
 
-/// Whether an event is the end of a key.
+/// Returns whether an event is a deletion.
 pub(super) fn is_delete(event: &Event) -> bool {
     event.r#type == holdfast_proto::etcd::mvccpb::event::EventType::Delete as i32
 }
 
-/// One watcher of one range.
-pub(super) struct Watching {
+/// A watcher on one range.
+pub(super) struct Watcher {
     listener: Listener,
     cluster_id: u64,
     member_id: u64,
 }
 
-/// Events of one response.
-pub(super) struct Seen {
+/// The events of one watch response.
+pub(super) struct EventBatch {
     pub(super) header: ResponseHeader,
     pub(super) events: Vec<Event>,
 }
 
-impl Watching {
-    /// Watches a range from a revision on.
-    pub(super) fn new(inside: &Inside, range: Option<KeyRange>, start_revision: i64) -> Self {
+impl Watcher {
+    /// Watches a range starting at `start_revision`.
+    pub(super) fn new(client: &LocalClient, range: Option<KeyRange>, start_revision: i64) -> Self {
         let create = Create {
-            caller: inside.caller.clone(),
+            caller: client.caller.clone(),
             ..Create::plain(range, start_revision)
         };
-        let hub = inside.node.hub();
+        let hub = client.node.hub();
         let identity = hub.identity();
         Self {
             listener: Listener::new(hub, create),
@@ -286,8 +287,8 @@ impl Watching {
         }
     }
 
-    /// The next events; none if a compaction ended the watcher.
-    pub(super) async fn next(&mut self) -> Result<Option<Seen>, Status> {
+    /// Returns the next events, or `None` if a compaction canceled the watcher.
+    pub(super) async fn next(&mut self) -> Result<Option<EventBatch>, Status> {
         loop {
             match self.listener.next().await {
                 Ok(Told::Events {
@@ -301,12 +302,12 @@ impl Watching {
                         revision,
                         raft_term: term,
                     };
-                    return Ok(Some(Seen { header, events }));
+                    return Ok(Some(EventBatch { header, events }));
                 }
                 Ok(Told::Progress(_)) => {}
                 Ok(Told::Compacted(_) | Told::Ended) => return Ok(None),
                 Err(End::Stopped) => return Err(error::STOPPED),
-                Err(End::Fault) => return Err(error::STORE_FAULT),
+                Err(End::Fault) => return Err(error::STORE_FAILURE),
             }
         }
     }
@@ -318,7 +319,7 @@ mod tests {
 
     #[test]
     fn keys_of_locks_and_elections_are_named_as_in_etcd_clients() {
-        assert_eq!(place(b"name", 0x1f), b"name/1f");
-        assert_eq!(place(b"", -8), b"/-8");
+        assert_eq!(waiter_key(b"name", 0x1f), b"name/1f");
+        assert_eq!(waiter_key(b"", -8), b"/-8");
     }
 }

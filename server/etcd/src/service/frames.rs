@@ -1,4 +1,4 @@
-//! One type for the body of a call, wherever it comes from. So the code of all RPCs is compiled once.
+//! A single request body type for gRPC and the JSON gateway, so that the RPC code is compiled only once.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -10,23 +10,23 @@ use http_body_util::BodyExt as _;
 use http_body_util::combinators::UnsyncBoxBody;
 
 use super::Status;
-use super::codec::Inbound;
+use super::codec::InboundBody;
 
-/// What a client sends.
-pub(crate) enum Frames {
-    /// From a client of gRPC.
-    Wire(Arriving),
-    /// Made by the JSON gateway.
-    Made(UnsyncBoxBody<Bytes, Status>),
+/// The request body of a gRPC call.
+pub(crate) enum GrpcBody {
+    /// Received from a gRPC client.
+    Grpc(Arriving),
+    /// Produced by the JSON gateway.
+    Gateway(UnsyncBoxBody<Bytes, Status>),
 }
 
-impl Frames {
-    pub(crate) fn made(body: impl Inbound + Send + 'static) -> Self {
-        Self::Made(body.map_err(Into::into).boxed_unsync())
+impl GrpcBody {
+    pub(crate) fn from_gateway(body: impl InboundBody + Send + 'static) -> Self {
+        Self::Gateway(body.map_err(Into::into).boxed_unsync())
     }
 }
 
-impl http_body::Body for Frames {
+impl http_body::Body for GrpcBody {
     type Data = Bytes;
     type Error = Status;
 
@@ -35,15 +35,15 @@ impl http_body::Body for Frames {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         match self.get_mut() {
-            Self::Wire(body) => Pin::new(body).poll_frame(context).map_err(Into::into),
-            Self::Made(body) => Pin::new(body).poll_frame(context),
+            Self::Grpc(body) => Pin::new(body).poll_frame(context).map_err(Into::into),
+            Self::Gateway(body) => Pin::new(body).poll_frame(context),
         }
     }
 
     fn is_end_stream(&self) -> bool {
         match self {
-            Self::Wire(body) => body.is_end_stream(),
-            Self::Made(body) => body.is_end_stream(),
+            Self::Grpc(body) => body.is_end_stream(),
+            Self::Gateway(body) => body.is_end_stream(),
         }
     }
 }

@@ -1,10 +1,11 @@
 //! Guards the keys of the Kubernetes API on etcd's client port, where RBAC does not apply.
 //!
-//! Nobody writes below `/registry/`. Reading there needs a certificate or a user, because these keys hold every Secret. The
-//! token signing key, and every RPC that leads to it, needs an administrator.
+//! No client may write under `/registry/`. Reading requires a certificate or a user, because these keys hold every
+//! Secret. The token signing key, and every RPC that could expose it, requires an administrator.
 //!
-//! Some objects end with a lease, so the API's leases are guarded, too. Their ids are negative; the ids that are chosen
-//! for etcd's clients are positive. A client may put a key of its own under such a lease: only that key ends early.
+//! Some objects expire with a lease, so the Kubernetes API's leases are guarded too. Their IDs are negative, whereas
+//! the IDs generated for etcd clients are positive. A client may attach its own key to such a lease, which affects only
+//! that key.
 
 use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_proto::etcd::etcdserverpb::{DeleteRangeRequest, RequestOp, TxnRequest};
@@ -13,12 +14,12 @@ use holdfast_state::mvcc::range::Selection;
 use holdfast_store::auth::registry_guard::{Enforcement, SIGNING_KEY, WatchRule};
 
 use super::error::{self, Status};
-use super::{Rpc, Rule};
+use super::{Rpc, AuthRule};
 
-/// Where the resource API keeps its objects: from the first key up to the second.
-const OBJECTS: [&[u8]; 2] = [b"/registry/", b"/registry0"];
+/// The half-open key range in which the Kubernetes API stores its objects.
+const REGISTRY_RANGE: [&[u8]; 2] = [b"/registry/", b"/registry0"];
 
-/// What a client has proved about itself.
+/// The privilege level of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Privilege {
     Anonymous,
@@ -28,26 +29,26 @@ pub(super) enum Privilege {
     Admin,
 }
 
-/// Refuses one client what it may not do. Each check looks at the current state, so a read is checked after its barrier.
+/// Authorizes the requests of one client. Each check uses the current state, so reads are checked after their barrier.
 #[derive(Clone)]
-pub(super) struct Guard {
+pub(super) struct RegistryGuard {
     reader: Reader,
     enforcement: Enforcement,
     by_certificate: Privilege,
-    /// By its certificate or by its user.
+    /// The higher of the certificate's and the user's privilege.
     privilege: Privilege,
 }
 
-fn touches_objects(from: &[u8], end: &[u8]) -> bool {
+fn overlaps_registry(from: &[u8], end: &[u8]) -> bool {
     match end {
-        [] => from.starts_with(OBJECTS[0]),
-        [0] => from < OBJECTS[1],
-        end => from < OBJECTS[1] && end > OBJECTS[0],
+        [] => from.starts_with(REGISTRY_RANGE[0]),
+        [0] => from < REGISTRY_RANGE[1],
+        end => from < REGISTRY_RANGE[1] && end > REGISTRY_RANGE[0],
     }
 }
 
-fn needed_to_read(key: &[u8], range_end: &[u8]) -> Privilege {
-    if !touches_objects(key, range_end) {
+fn read_privilege(key: &[u8], range_end: &[u8]) -> Privilege {
+    if !overlaps_registry(key, range_end) {
         Privilege::Anonymous
     } else if Selection::new(key, range_end).contains(SIGNING_KEY.as_bytes()) {
         Privilege::Admin
@@ -56,7 +57,7 @@ fn needed_to_read(key: &[u8], range_end: &[u8]) -> Privilege {
     }
 }
 
-impl Guard {
+impl RegistryGuard {
     pub(super) fn new(
         reader: Reader,
         enforcement: Enforcement,
@@ -71,89 +72,89 @@ impl Guard {
         }
     }
 
-    /// Whether a range may be read.
-    pub(super) fn read(&self, key: &[u8], range_end: &[u8]) -> Result<(), Status> {
-        self.require(needed_to_read(key, range_end))
+    /// Checks that a range may be read.
+    pub(super) fn check_read(&self, key: &[u8], range_end: &[u8]) -> Result<(), Status> {
+        self.require(read_privilege(key, range_end))
     }
 
-    /// What the watch hub must demand of the client's user for as long as a watch of a range lasts.
+    /// Returns the rule that the watch hub must enforce on the client's user for the lifetime of a watch on this range.
     pub(super) fn watch_rule(&self, key: &[u8], range_end: &[u8]) -> WatchRule {
-        let needed = needed_to_read(key, range_end);
-        if self.by_certificate >= needed {
+        let required = read_privilege(key, range_end);
+        if self.by_certificate >= required {
             return WatchRule::default();
         }
         WatchRule {
             enforcement: self.enforcement,
-            needs_root: needed == Privilege::Admin,
+            needs_root: required == Privilege::Admin,
         }
     }
 
-    /// Whether an RPC may be called.
-    pub(super) fn call(&self, rpc: Rpc) -> Result<(), Status> {
-        if rpc.rule() != Rule::Root {
+    /// Checks that an RPC may be called.
+    pub(super) fn check_call(&self, rpc: Rpc) -> Result<(), Status> {
+        if rpc.rule() != AuthRule::Root {
             return Ok(());
         }
-        // A snapshot holds all keys, a new member is sent them all, and whoever manages users can become root.
+        // A snapshot contains all keys, a new member receives all keys, and a user administrator can become root.
         if rpc == Rpc::Snapshot
             || matches!(rpc.names().0, "etcdserverpb.Auth" | "etcdserverpb.Cluster")
         {
             return self.require(Privilege::Admin);
         }
-        self.maintain()
+        self.check_maintenance()
     }
 
-    /// Whether the client may compact, defragment, move the leader, or raise and clear alarms.
-    pub(super) fn maintain(&self) -> Result<(), Status> {
+    /// Checks that the client may compact, defragment, transfer leadership, and activate or deactivate alarms.
+    pub(super) fn check_maintenance(&self) -> Result<(), Status> {
         self.require(Privilege::Authenticated)
     }
 
-    /// Whether a key may be put.
-    pub(super) fn put(&self, key: &[u8]) -> Result<(), Status> {
-        self.refuse_if(key.starts_with(OBJECTS[0]), error::GUARDED)
+    /// Checks that a key may be written.
+    pub(super) fn check_put(&self, key: &[u8]) -> Result<(), Status> {
+        self.deny_if(key.starts_with(REGISTRY_RANGE[0]), error::REGISTRY_WRITE_DENIED)
     }
 
-    /// Whether a range may be deleted.
-    pub(super) fn delete(&self, request: &DeleteRangeRequest) -> Result<(), Status> {
-        self.refuse_if(
-            touches_objects(&request.key, &request.range_end),
-            error::GUARDED,
+    /// Checks that a range may be deleted.
+    pub(super) fn check_delete(&self, request: &DeleteRangeRequest) -> Result<(), Status> {
+        self.deny_if(
+            overlaps_registry(&request.key, &request.range_end),
+            error::REGISTRY_WRITE_DENIED,
         )
     }
 
-    /// Whether a lease may be granted, kept alive or revoked.
-    pub(super) fn lease(&self, id: i64) -> Result<(), Status> {
-        self.refuse_if(id < 0, error::GUARDED_LEASE)
+    /// Checks that a lease may be granted, kept alive or revoked.
+    pub(super) fn check_lease(&self, id: i64) -> Result<(), Status> {
+        self.deny_if(id < 0, error::REGISTRY_LEASE_DENIED)
     }
 
-    /// Whether a transaction may be carried out, whichever branch it takes.
-    pub(super) fn txn(&self, request: &TxnRequest) -> Result<(), Status> {
+    /// Checks the comparisons and both branches of a transaction.
+    pub(super) fn check_txn(&self, request: &TxnRequest) -> Result<(), Status> {
         let mut operations = request.success.iter().chain(&request.failure);
-        operations.try_for_each(|operation| self.operation(operation))?;
+        operations.try_for_each(|operation| self.check_operation(operation))?;
         request
             .compare
             .iter()
-            .try_for_each(|compare| self.read(&compare.key, &compare.range_end))
+            .try_for_each(|compare| self.check_read(&compare.key, &compare.range_end))
     }
 
-    fn operation(&self, operation: &RequestOp) -> Result<(), Status> {
+    fn check_operation(&self, operation: &RequestOp) -> Result<(), Status> {
         match &operation.request {
-            Some(Request::RequestPut(put)) => self.put(&put.key),
-            Some(Request::RequestDeleteRange(delete)) => self.delete(delete),
-            Some(Request::RequestTxn(txn)) => self.txn(txn),
-            Some(Request::RequestRange(range)) => self.read(&range.key, &range.range_end),
+            Some(Request::RequestPut(put)) => self.check_put(&put.key),
+            Some(Request::RequestDeleteRange(delete)) => self.check_delete(delete),
+            Some(Request::RequestTxn(txn)) => self.check_txn(txn),
+            Some(Request::RequestRange(range)) => self.check_read(&range.key, &range.range_end),
             None => Ok(()),
         }
     }
 
-    fn require(&self, needed: Privilege) -> Result<(), Status> {
+    fn require(&self, required: Privilege) -> Result<(), Status> {
         let error = match self.privilege {
-            Privilege::Anonymous => error::HIDDEN,
-            Privilege::Authenticated | Privilege::Admin => error::NEEDS_ADMIN,
+            Privilege::Anonymous => error::REGISTRY_READ_DENIED,
+            Privilege::Authenticated | Privilege::Admin => error::ADMIN_REQUIRED,
         };
-        self.refuse_if(self.privilege < needed, error)
+        self.deny_if(self.privilege < required, error)
     }
 
-    fn refuse_if(&self, is_guarded: bool, error: Status) -> Result<(), Status> {
+    fn deny_if(&self, is_guarded: bool, error: Status) -> Result<(), Status> {
         if is_guarded && self.enforcement.applies(&self.reader.view()) {
             return Err(error);
         }
@@ -167,12 +168,12 @@ mod tests {
 
     use super::*;
 
-    /// The guard of an administrator on an empty store.
-    fn guard(enforcement: Enforcement) -> Guard {
+    /// Returns the guard of an administrator on an empty store.
+    fn guard(enforcement: Enforcement) -> RegistryGuard {
         let engine = std::sync::Arc::new(holdfast_state::engine::memory::MemoryEngine::new());
         let machine =
             holdfast_state::StateMachine::open(engine, holdfast_state::Options::default()).unwrap();
-        Guard::new(
+        RegistryGuard::new(
             machine.reader(),
             enforcement,
             Privilege::Admin,
@@ -180,7 +181,7 @@ mod tests {
         )
     }
 
-    fn delete(key: &'static [u8], end: &'static [u8]) -> DeleteRangeRequest {
+    fn check_delete(key: &'static [u8], end: &'static [u8]) -> DeleteRangeRequest {
         DeleteRangeRequest {
             key: key.into(),
             range_end: end.into(),
@@ -189,13 +190,13 @@ mod tests {
     }
 
     #[test]
-    fn only_requests_that_touch_kubernetes_objects_are_refused() {
+    fn only_requests_that_touch_kubernetes_objects_are_denied() {
         let guard = guard(Enforcement::Always);
         for key in [&b"/registry/"[..], b"/registry/pods/a/b"] {
-            assert!(guard.put(key).is_err());
+            assert!(guard.check_put(key).is_err());
         }
         for key in [&b"/registry"[..], b"/registry0", b"a", b"/registr/"] {
-            assert!(guard.put(key).is_ok());
+            assert!(guard.check_put(key).is_ok());
         }
         let table: [(&[u8], &[u8], bool); 9] = [
             (b"/registry/a", b"", false),
@@ -210,7 +211,7 @@ mod tests {
         ];
         for (key, end, is_allowed) in table {
             assert_eq!(
-                guard.delete(&delete(key, end)).is_ok(),
+                guard.check_delete(&delete(key, end)).is_ok(),
                 is_allowed,
                 "{key:?} {end:?}"
             );
@@ -218,26 +219,26 @@ mod tests {
     }
 
     #[test]
-    fn only_leases_of_the_api_are_guarded() {
+    fn only_kubernetes_leases_are_guarded() {
         for (id, is_allowed) in [(i64::MIN, false), (-1, false), (0, true), (i64::MAX, true)] {
             assert_eq!(
-                guard(Enforcement::Always).lease(id).is_ok(),
+                guard(Enforcement::Always).check_lease(id).is_ok(),
                 is_allowed,
                 "{id}"
             );
-            assert!(guard(Enforcement::IfMarked).lease(id).is_ok());
+            assert!(guard(Enforcement::IfMarked).check_lease(id).is_ok());
         }
     }
 
     #[test]
-    fn a_transaction_is_refused_if_any_branch_touches_an_object() {
+    fn a_transaction_is_denied_if_any_branch_touches_an_object() {
         let put = |key: &'static [u8]| RequestOp {
             request: Some(Request::RequestPut(PutRequest {
                 key: key.into(),
                 ..PutRequest::default()
             })),
         };
-        let inner = TxnRequest {
+        let nested = TxnRequest {
             failure: vec![put(b"/registry/a")],
             ..TxnRequest::default()
         };
@@ -245,19 +246,19 @@ mod tests {
             success: vec![
                 put(b"a"),
                 RequestOp {
-                    request: Some(Request::RequestTxn(inner.clone())),
+                    request: Some(Request::RequestTxn(nested.clone())),
                 },
             ],
             ..TxnRequest::default()
         };
-        for txn in [&inner, &outer] {
-            assert!(guard(Enforcement::Always).txn(txn).is_err());
-            assert!(guard(Enforcement::IfMarked).txn(txn).is_ok());
+        for txn in [&nested, &outer] {
+            assert!(guard(Enforcement::Always).check_txn(txn).is_err());
+            assert!(guard(Enforcement::IfMarked).check_txn(txn).is_ok());
         }
         let elsewhere = TxnRequest {
             success: vec![put(b"a")],
             ..TxnRequest::default()
         };
-        assert!(guard(Enforcement::Always).txn(&elsewhere).is_ok());
+        assert!(guard(Enforcement::Always).check_txn(&elsewhere).is_ok());
     }
 }

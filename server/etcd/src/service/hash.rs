@@ -1,72 +1,72 @@
-//! `HashKV` and `Hash`: a hash of four bytes over what a member holds.
+//! `HashKV` and `Hash`: 32-bit hashes of a member's data.
 
 use holdfast_proto::etcd::etcdserverpb::{
     HashKvRequest, HashKvResponse, HashRequest, HashResponse,
 };
 
 use super::error::{self, Status};
-use super::kv::fault;
-use super::{Context, Outcome, Service, Subject};
+use super::kv::store_failure;
+use super::{Context, Reply, Service, RequestSummary};
 
-/// Answers `HashKV`: the same value as etcd, for this member's data.
+/// Handles `HashKV`. The hash equals the one that etcd computes for the same data.
 pub(super) async fn hash_kv(
     service: &Service,
     context: &Context,
     request: HashKvRequest,
-) -> Result<Outcome, Status> {
+) -> Result<Reply, Status> {
     let reader = service.node.reader().clone();
     let view = reader.view();
     let revision = view.revision;
     let hashed = service
         .hashes
-        .run(context.client_left(), move |wanted| {
+        .run(context.client_remaining(), move |wanted| {
             reader.hash_kv(&view, request.revision, &|| wanted.holds())
         })
         .await?;
     let hash = hashed
-        .map_err(|error| fault(&service.node, &error))?
-        .map_err(|refusal| Status::from(&refusal))?
+        .map_err(|error| store_failure(&service.node, &error))?
+        .map_err(|rejection| Status::from(&rejection))?
         .ok_or(error::CANCELED)?;
-    let answer = HashKvResponse {
+    let response = HashKvResponse {
         header: Some(service.node.header(revision.max(hash.revision))),
         hash: hash.hash,
         compact_revision: hash.compact_revision,
         hash_revision: hash.revision,
     };
-    let outcome = Outcome::of_message(&answer);
-    note(service, context, "HashKV", &outcome);
-    Ok(outcome)
+    let reply = Reply::unary(&response);
+    log_slow_hash(service, context, "HashKV", &reply);
+    Ok(reply)
 }
 
-/// Answers `Hash`: over everything that is equal on all members. No other server computes the same value.
+/// Handles `Hash`. The hash covers all replicated state, and is not comparable with etcd's.
 pub(super) async fn hash(
     service: &Service,
     context: &Context,
     _request: HashRequest,
-) -> Result<Outcome, Status> {
+) -> Result<Reply, Status> {
     let reader = service.node.reader().clone();
     let view = reader.view();
     let revision = view.revision;
     let hashed = service
         .hashes
-        .run(context.client_left(), move |wanted| {
+        .run(context.client_remaining(), move |wanted| {
             reader.hash_all(&view, &|| wanted.holds())
         })
         .await?;
     let hash = hashed
-        .map_err(|error| fault(&service.node, &error))?
+        .map_err(|error| store_failure(&service.node, &error))?
         .ok_or(error::CANCELED)?;
-    let answer = HashResponse {
+    let response = HashResponse {
         header: Some(service.node.header(revision)),
         hash,
     };
-    let outcome = Outcome::of_message(&answer);
-    note(service, context, "Hash", &outcome);
-    Ok(outcome)
+    let reply = Reply::unary(&response);
+    log_slow_hash(service, context, "Hash", &reply);
+    Ok(reply)
 }
 
-fn note(service: &Service, context: &Context, method: &'static str, outcome: &Outcome) {
-    context.watch_slow(service, method, None, outcome.sent(), || Subject {
+fn log_slow_hash(service: &Service, context: &Context, method: &'static str, reply: &Reply) {
+    context.log_if_slow(service, method, None, reply.encoded_len(), || RequestSummary {
         key: &[],
         range_end: &[],
         count: 0,

@@ -1,4 +1,4 @@
-//! gRPC's standard health check. It knows only one service: the server as a whole, whose name is empty.
+//! The standard gRPC health service. It only knows the empty service name, which stands for the whole server.
 
 use std::future::{pending, ready};
 
@@ -7,31 +7,31 @@ use holdfast_proto::health::health_check_response::ServingStatus;
 use holdfast_proto::health::{HealthCheckRequest, HealthCheckResponse};
 
 use super::error::{self, Status};
-use super::{Context, Outcome, Rpc, Service, codec};
+use super::{Context, Reply, Rpc, Service, codec};
 
-/// Answers `Check`.
+/// Handles `Check`.
 pub(super) async fn check(
     service: &Service,
     _context: &Context,
     request: HealthCheckRequest,
-) -> Result<Outcome, Status> {
+) -> Result<Reply, Status> {
     if !request.service.is_empty() {
         return Err(error::UNKNOWN_SERVICE);
     }
     let is_stopping = *service.stopping.borrow();
-    Ok(Outcome::of_message(&message(if is_stopping {
+    Ok(Reply::unary(&message(if is_stopping {
         ServingStatus::NotServing
     } else {
         ServingStatus::Serving
     })))
 }
 
-/// Answers `Watch`: at once, and when the server begins to stop.
+/// Handles `Watch`. Sends the status immediately, and again when shutdown begins.
 pub(super) async fn watch(
     service: &Service,
     _context: &Context,
     request: HealthCheckRequest,
-) -> Result<Outcome, Status> {
+) -> Result<Reply, Status> {
     let is_known = request.service.is_empty();
     let first = if is_known {
         ServingStatus::Serving
@@ -41,18 +41,18 @@ pub(super) async fn watch(
     let mut stopping = service.stopping.clone();
     let last = async move {
         if !is_known {
-            // The protocol wants the stream to stay open, in case the service is registered later. It never is.
+            // The protocol requires the stream to stay open in case the service is registered later. It never is.
             pending::<()>().await;
         }
-        // A dropped sender is the end of the server, too.
+        // A dropped sender also means shutdown.
         let _ = stopping.wait_for(|is_stopping| *is_stopping).await;
         ServingStatus::NotServing
     };
     let statuses = stream::once(ready(first)).chain(stream::once(last));
     let messages = statuses.map(|status| Ok(codec::frame(&message(status))));
     let end = stream::once(ready(Err(error::STOPPED)));
-    let method = service.counters(Rpc::HealthWatch);
-    Ok(Outcome::of_messages(method, messages.chain(end)))
+    let method = service.method_metrics(Rpc::HealthWatch);
+    Ok(Reply::streaming(method, messages.chain(end)))
 }
 
 fn message(status: ServingStatus) -> HealthCheckResponse {

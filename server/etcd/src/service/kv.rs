@@ -1,4 +1,4 @@
-//! The KV service: shape checks, then the node, then the answer as bytes.
+//! The KV service: validates requests, executes them on the node, and encodes the responses.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,106 +20,106 @@ use holdfast_store::validation;
 use prost::Message;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::big_list::BigList;
-use super::codec::RangeFrame;
+use super::big_list::LargeRange;
+use super::codec::RangeSummary;
 use super::error::{self, Status};
 use super::range_stream::RangeStream;
-use super::unread::Impatient;
-use super::{Context, Outcome, Rpc, Service, Subject, codec};
+use super::unread::IdleTimeout;
+use super::{Context, Reply, Rpc, Service, RequestSummary, codec};
 
-/// The most work of a shard for one read, in the units of [`holdfast_state::Reader::range_within`]: a few milliseconds.
-pub(super) const SHORT_READ: u64 = 10_000;
+/// The maximum cost of a read on a shard, in the units of [`holdfast_state::Reader::range_within`]: a few milliseconds.
+pub(super) const MAX_INLINE_READ_COST: u64 = 10_000;
 
-/// Answers `Range`.
+/// Handles `Range`.
 pub(super) async fn range(
     service: &Service,
     context: &Context,
     request: RangeRequest,
-) -> Result<Outcome, Status> {
+) -> Result<Reply, Status> {
     validation::range(&request)?;
-    whole_range(service, context, request, false).await
+    range_as_one_message(service, context, request, false).await
 }
 
-/// Answers a range with one message. If `is_stream`, it is the only message of a stream.
-async fn whole_range(
+/// Responds to a range with a single message. If `is_stream`, it is wrapped as a `RangeStream` response.
+async fn range_as_one_message(
     service: &Service,
     context: &Context,
     request: RangeRequest,
     is_stream: bool,
-) -> Result<Outcome, Status> {
-    let asked = Access::Read(&request.key, &request.range_end);
-    let view = read_point(service, context, asked, request.serializable).await?;
-    let read_from = context.elapsed();
+) -> Result<Reply, Status> {
+    let access = Access::Read(&request.key, &request.range_end);
+    let view = read_view(service, context, access, request.serializable).await?;
+    let read_start = context.elapsed();
     let reader = service.node.reader();
-    let answer = reader
-        .range_within(&view, &request, SHORT_READ, &|| true)
-        .map_err(|error| fault(&service.node, &error))?
-        .map_err(|refusal| Status::from(&refusal))?;
-    let Some(answer) = answer else {
-        let long = long_range(service, context, view, request, read_from, is_stream);
-        return Box::pin(long).await;
+    let response = reader
+        .range_within(&view, &request, MAX_INLINE_READ_COST, &|| true)
+        .map_err(|error| store_failure(&service.node, &error))?
+        .map_err(|rejection| Status::from(&rejection))?;
+    let Some(response) = response else {
+        let large = large_range(service, context, view, request, read_start, is_stream);
+        return Box::pin(large).await;
     };
-    if answer.more || request.revision > 0 {
-        service.node.note_page(&view, &request, answer.more);
+    if response.more || request.revision > 0 {
+        service.node.note_page(&view, &request, response.more);
     }
-    let frame = RangeFrame {
+    let summary = RangeSummary {
         header: Some(service.node.header(view.revision)),
-        more: answer.more,
-        count: answer.count,
+        more: response.more,
+        count: response.count,
     };
-    let outcome = Outcome::Message(codec::range_response(&frame, answer.records, is_stream)?);
-    context.watch_slow(service, "Range", Some(read_from), outcome.sent(), || {
-        Subject {
+    let reply = Reply::Message(codec::range_response(&summary, response.records, is_stream)?);
+    context.log_if_slow(service, "Range", Some(read_start), reply.encoded_len(), || {
+        RequestSummary {
             key: &request.key,
             range_end: &request.range_end,
-            count: answer.count,
+            count: response.count,
         }
     });
-    Ok(outcome)
+    Ok(reply)
 }
 
-/// Answers a `Range` that is too much for the shard.
-async fn long_range(
+/// Handles a range that is too large to read on the shard.
+async fn large_range(
     service: &Service,
     context: &Context,
     view: Arc<View>,
     request: RangeRequest,
-    read_from: Duration,
+    read_start: Duration,
     is_stream: bool,
-) -> Result<Outcome, Status> {
-    let (chosen, memory) = choose(service, context, &view, &request).await?;
-    let totals = chosen.totals;
+) -> Result<Reply, Status> {
+    let (selected, memory) = select_keys(service, context, &view, &request).await?;
+    let totals = selected.totals;
     if totals.more || request.revision > 0 {
         service.node.note_page(&view, &request, totals.more);
     }
-    let frame = RangeFrame {
+    let summary = RangeSummary {
         header: Some(service.node.header(view.revision)),
         more: totals.more,
         count: totals.count,
     };
-    let (node, offload) = (service.node.clone(), service.long_reads.clone());
-    let list = BigList::new(node, offload, chosen, (&frame, is_stream), memory)?;
-    let sent = list.remaining();
+    let (node, offload) = (service.node.clone(), service.large_reads.clone());
+    let range = LargeRange::new(node, offload, selected, (&summary, is_stream), memory)?;
+    let sent = range.remaining();
     let rpc = if is_stream {
         Rpc::RangeStream
     } else {
         Rpc::Range
     };
-    service.counters(rpc).sent(sent);
-    context.watch_slow(service, "Range", Some(read_from), sent, || Subject {
+    service.method_metrics(rpc).sent(sent);
+    context.log_if_slow(service, "Range", Some(read_start), sent, || RequestSummary {
         key: &request.key,
         range_end: &request.range_end,
         count: totals.count,
     });
-    let patience = service.options.unread_timeout;
-    let memory = Some(service.list_memory.clone());
-    let pieces = Impatient::new(list.pieces(), patience, memory, context.peer);
-    Ok(Outcome::Pieces(Box::pin(pieces)))
+    let timeout = service.options.unread_timeout;
+    let memory = Some(service.range_memory.clone());
+    let chunks = IdleTimeout::new(range.into_stream(), timeout, memory, context.peer);
+    Ok(Reply::Stream(Box::pin(chunks)))
 }
 
-/// Chooses the keys of a long answer, and takes memory for them from what all such answers share. It is for what is
-/// kept of each key, and for a page of values.
-async fn choose(
+/// Selects the keys of a large response, and reserves memory from the shared budget for the per-key state and one page
+/// of values.
+async fn select_keys(
     service: &Service,
     context: &Context,
     view: &Arc<View>,
@@ -130,155 +130,156 @@ async fn choose(
         Selection::Key(_) => 1,
         Selection::Interval(interval) => view.index.count(&interval),
     };
-    // For an older revision, the number of keys and their lengths are only guesses.
+    // For a past revision, the number of keys and their lengths are only estimates.
     let is_stored = request.revision > 0
         && request.revision < view.revision
         && reader.retained_view(view, request.revision).is_none();
-    let mut kib = list_kib(live * if is_stored { 128 } else { 16 });
+    let mut kib = memory_kib(live * if is_stored { 128 } else { 16 });
     loop {
-        let mut memory = service.list_memory.take(kib, context.left()).await?;
-        let (reader, from, asked) = (reader.clone(), view.clone(), request.clone());
-        let chosen = service
-            .long_reads
-            .run(Some(context.left()), move |wanted| {
-                reader.select_keys(&from, &asked, &|| wanted.holds())
+        let mut memory = service.range_memory.acquire(kib, context.remaining()).await?;
+        let (reader, from, owned_request) = (reader.clone(), view.clone(), request.clone());
+        let selected = service
+            .large_reads
+            .run(Some(context.remaining()), move |wanted| {
+                reader.select_keys(&from, &owned_request, &|| wanted.holds())
             })
             .await?
-            .map_err(|error| fault(&service.node, &error))?
-            .map_err(|refusal| Status::from(&refusal))?
+            .map_err(|error| store_failure(&service.node, &error))?
+            .map_err(|rejection| Status::from(&rejection))?
             .ok_or(error::CANCELED)?;
-        let needed = list_kib(chosen.held_bytes);
+        let needed = memory_kib(selected.held_bytes);
         if needed <= kib {
             drop(memory.split((kib - needed) as usize));
-            return Ok((chosen, memory));
+            return Ok((selected, memory));
         }
-        if let Some(more) = service.list_memory.try_take(needed - kib) {
+        if let Some(more) = service.range_memory.try_acquire(needed - kib) {
             memory.merge(more);
-            return Ok((chosen, memory));
+            return Ok((selected, memory));
         }
-        // Do not hold a part while waiting for the rest: others may do so, too. Wait for all of it, and choose again.
+        // Waiting while holding a partial reservation could deadlock. Release it, wait for the full amount, and select
+        // again.
         kib = needed;
     }
 }
 
-/// The memory for a long answer whose keys take `bytes`. If it needs more than there is, it gets all of it alone.
-fn list_kib(bytes: usize) -> u32 {
+/// Returns the reservation for a response whose keys take `bytes`, capped at the whole budget.
+fn memory_kib(bytes: usize) -> u32 {
     const PAGE_KIB: usize = 2048;
     let kib = u32::try_from(PAGE_KIB + bytes / 1024).unwrap_or(u32::MAX);
-    kib.min(super::LIST_MEMORY_KIB)
+    kib.min(super::RANGE_MEMORY_KIB)
 }
 
-/// Answers `RangeStream`.
+/// Handles `RangeStream`.
 pub(super) async fn range_stream(
     service: &Service,
     context: &Context,
     request: RangeRequest,
-) -> Result<Outcome, Status> {
+) -> Result<Reply, Status> {
     validation::range_stream(&request)?;
     if request.sort_target() != SortTarget::Key {
-        // This target sorts the answer even without an order, as for a unary range. So it cannot be read page by page.
-        return whole_range(service, context, request, true).await;
+        // As in `Range`, this target sorts the result even without a sort order, so it cannot be read page by page.
+        return range_as_one_message(service, context, request, true).await;
     }
-    let asked = Access::Read(&request.key, &request.range_end);
-    let view = read_point(service, context, asked, request.serializable).await?;
+    let access = Access::Read(&request.key, &request.range_end);
+    let view = read_view(service, context, access, request.serializable).await?;
     let stream = RangeStream::start(service, context, view, request).await?;
-    // A stream that is read to its end holds nothing that others wait for.
+    // A fully read stream holds no shared resources, so it needs no idle timeout.
     if stream.is_read() {
-        return Ok(Outcome::Pieces(stream.pieces()));
+        return Ok(Reply::Stream(stream.into_stream()));
     }
-    let patience = service.options.unread_timeout;
-    let pieces = Impatient::new(stream.pieces(), patience, None, context.peer);
-    Ok(Outcome::Pieces(Box::pin(pieces)))
+    let timeout = service.options.unread_timeout;
+    let chunks = IdleTimeout::new(stream.into_stream(), timeout, None, context.peer);
+    Ok(Reply::Stream(Box::pin(chunks)))
 }
 
-/// Answers `Put`.
+/// Handles `Put`.
 pub(super) async fn put(
     service: &Service,
     context: &Context,
     request: PutRequest,
-) -> Result<Outcome, Status> {
+) -> Result<Reply, Status> {
     validation::put(&request)?;
-    context.guard.put(&request.key)?;
+    context.guard.check_put(&request.key)?;
     check_size(service, context)?;
     let key = request.key.clone();
-    let CommandResponse::Put(mut answer) = service
+    let CommandResponse::Put(mut response) = service
         .node
         .propose(&context.call, Op::Put(request))
         .await?
     else {
-        return Err(mismatch());
+        return Err(unexpected_response());
     };
-    complete(service, &mut answer.header);
-    let outcome = answered(&answer)?;
-    context.watch_slow(service, "Put", None, outcome.sent(), || Subject {
+    fill_header(service, &mut response.header);
+    let reply = checked_reply(&response)?;
+    context.log_if_slow(service, "Put", None, reply.encoded_len(), || RequestSummary {
         key: &key,
         range_end: &[],
         count: 1,
     });
-    Ok(outcome)
+    Ok(reply)
 }
 
-/// Answers `DeleteRange`.
+/// Handles `DeleteRange`.
 pub(super) async fn delete_range(
     service: &Service,
     context: &Context,
     request: DeleteRangeRequest,
-) -> Result<Outcome, Status> {
+) -> Result<Reply, Status> {
     validation::delete_range(&request)?;
-    context.guard.delete(&request)?;
+    context.guard.check_delete(&request)?;
     check_size(service, context)?;
     let (key, range_end) = (request.key.clone(), request.range_end.clone());
-    let CommandResponse::DeleteRange(mut answer) = service
+    let CommandResponse::DeleteRange(mut response) = service
         .node
         .propose(&context.call, Op::DeleteRange(request))
         .await?
     else {
-        return Err(mismatch());
+        return Err(unexpected_response());
     };
-    complete(service, &mut answer.header);
-    let outcome = answered(&answer)?;
-    context.watch_slow(service, "DeleteRange", None, outcome.sent(), || Subject {
+    fill_header(service, &mut response.header);
+    let reply = checked_reply(&response)?;
+    context.log_if_slow(service, "DeleteRange", None, reply.encoded_len(), || RequestSummary {
         key: &key,
         range_end: &range_end,
-        count: answer.deleted,
+        count: response.deleted,
     });
-    Ok(outcome)
+    Ok(reply)
 }
 
-/// Answers `Txn`.
+/// Handles `Txn`.
 pub(super) async fn txn(
     service: &Service,
     context: &Context,
     request: TxnRequest,
-) -> Result<Outcome, Status> {
+) -> Result<Reply, Status> {
     validation::txn(&request, service.member.config.max_txn_ops)?;
-    context.guard.txn(&request)?;
-    let reach = service.node.reader().estimate_scanned_keys(&request);
-    if reach > validation::MAX_TXN_KEYS {
-        // How many keys there are is not for everybody.
-        let asked = Access::Txn(&request);
-        service.node.permit(&context.call, asked).await?;
-        return Err(error::txn_reads_too_much(reach, validation::MAX_TXN_KEYS));
+    context.guard.check_txn(&request)?;
+    let scanned_keys = service.node.reader().estimate_scanned_keys(&request);
+    if scanned_keys > validation::MAX_TXN_KEYS {
+        // The error reveals the number of keys, so authorize first.
+        let access = Access::Txn(&request);
+        service.node.permit(&context.call, access).await?;
+        return Err(error::txn_reads_too_many_keys(scanned_keys, validation::MAX_TXN_KEYS));
     }
     let key = first_key(&request);
     let operations = request.success.len().max(request.failure.len());
-    let mut read_from = None;
-    let mut answer = if validation::is_read_only(&request) {
-        let (asked, is_serializable) =
+    let mut read_start = None;
+    let mut response = if validation::is_read_only(&request) {
+        let (access, is_serializable) =
             (Access::Txn(&request), validation::is_serializable(&request));
-        let view = read_point(service, context, asked, is_serializable).await?;
-        read_from = Some(context.elapsed());
+        let view = read_view(service, context, access, is_serializable).await?;
+        read_start = Some(context.elapsed());
         let reader = service.node.reader();
-        let short = reader
-            .txn_within(&view, &request, SHORT_READ, &|| true)
-            .map_err(|error| fault(&service.node, &error))?
-            .map_err(|refusal| Status::from(&refusal))?;
-        let answer = match short {
-            Some(answer) => answer,
-            None => Box::pin(long_txn(service, context, view, request)).await?,
+        let inline = reader
+            .txn_within(&view, &request, MAX_INLINE_READ_COST, &|| true)
+            .map_err(|error| store_failure(&service.node, &error))?
+            .map_err(|rejection| Status::from(&rejection))?;
+        let response = match inline {
+            Some(response) => response,
+            None => Box::pin(large_txn(service, context, view, request)).await?,
         };
-        service.node.metrics().reads.lock().add_txn(&answer);
-        answer
+        service.node.metrics().reads.lock().add_txn(&response);
+        response
     } else {
         check_size(service, context)?;
         match service
@@ -286,22 +287,22 @@ pub(super) async fn txn(
             .propose(&context.call, Op::Txn(request))
             .await?
         {
-            CommandResponse::Txn(answer) => answer,
-            _ => return Err(mismatch()),
+            CommandResponse::Txn(response) => response,
+            _ => return Err(unexpected_response()),
         }
     };
-    complete(service, &mut answer.header);
-    let outcome = answered(&answer)?;
-    context.watch_slow(service, "Txn", read_from, outcome.sent(), || Subject {
+    fill_header(service, &mut response.header);
+    let reply = checked_reply(&response)?;
+    context.log_if_slow(service, "Txn", read_start, reply.encoded_len(), || RequestSummary {
         key: &key,
         range_end: &[],
         count: i64::try_from(operations).unwrap_or(i64::MAX),
     });
-    Ok(outcome)
+    Ok(reply)
 }
 
-/// Evaluates a `Txn` that reads too much for the shard.
-async fn long_txn(
+/// Evaluates a read-only `Txn` that is too large to run on the shard.
+async fn large_txn(
     service: &Service,
     context: &Context,
     view: Arc<View>,
@@ -309,74 +310,74 @@ async fn long_txn(
 ) -> Result<TxnResponse, Status> {
     let reader = service.node.reader().clone();
     service
-        .long_reads
-        .run(Some(context.left()), move |wanted| {
+        .large_reads
+        .run(Some(context.remaining()), move |wanted| {
             reader.txn_within(&view, &request, u64::MAX, &|| wanted.holds())
         })
         .await?
-        .map_err(|error| fault(&service.node, &error))?
-        .map_err(|refusal| Status::from(&refusal))?
+        .map_err(|error| store_failure(&service.node, &error))?
+        .map_err(|rejection| Status::from(&rejection))?
         .ok_or(error::CANCELED)
 }
 
-/// Answers `Compact`. Compacted history can no longer be read from then on. With `physical`, the answer comes when it
-/// is removed from this member's disk, too, and the client may wait as long as it likes.
+/// Handles `Compact`. With `physical`, it responds only after the compacted revisions are removed from this member's
+/// disk, and only the client's deadline limits that wait.
 pub(super) async fn compact(
     service: &Service,
     context: &Context,
     request: CompactionRequest,
-) -> Result<Outcome, Status> {
+) -> Result<Reply, Status> {
     let CompactionRequest { revision, physical } = request;
-    let CommandResponse::Compact(mut answer) = service
+    let CommandResponse::Compact(mut response) = service
         .node
         .propose(&context.call, Op::Compact(request))
         .await?
     else {
-        return Err(mismatch());
+        return Err(unexpected_response());
     };
-    complete(service, &mut answer.header);
+    fill_header(service, &mut response.header);
     if physical {
-        let swept = service.node.swept(revision, context.client_left());
+        let swept = service.node.swept(revision, context.client_remaining());
         swept.await.map_err(|error| match error {
             CallError::Timeout => error::DEADLINE_EXCEEDED,
             other => other.into(),
         })?;
     }
-    let outcome = Outcome::of_message(&answer);
-    context.watch_slow(service, "Compact", None, outcome.sent(), || Subject {
+    let reply = Reply::unary(&response);
+    context.log_if_slow(service, "Compact", None, reply.encoded_len(), || RequestSummary {
         key: &[],
         range_end: &[],
         count: 0,
     });
-    Ok(outcome)
+    Ok(reply)
 }
 
-/// The state that a read is served from, if the caller may read what it asks for.
-async fn read_point(
+/// Authorizes a read and returns the view to serve it from.
+async fn read_view(
     service: &Service,
     context: &Context,
-    asked: Access<'_>,
+    access: Access<'_>,
     is_serializable: bool,
 ) -> Result<Arc<View>, Status> {
     if !is_serializable && service.node.is_learner() {
-        return Err(error::NOT_FOR_LEARNER);
+        return Err(error::NOT_SUPPORTED_FOR_LEARNER);
     }
     let view = service
         .node
-        .read(&context.call, asked, is_serializable)
+        .read(&context.call, access, is_serializable)
         .await?;
-    match asked {
-        Access::Read(key, range_end) => context.guard.read(key, range_end)?,
-        Access::Txn(request) => context.guard.txn(request)?,
+    match access {
+        Access::Read(key, range_end) => context.guard.check_read(key, range_end)?,
+        Access::Txn(request) => context.guard.check_txn(request)?,
         _ => {}
     }
     Ok(view)
 }
 
-/// The one message of an answer that may carry any number of keys.
-fn answered(answer: &impl Message) -> Result<Outcome, Status> {
-    let message = codec::frame_of_data(answer)?;
-    Ok(Outcome::Message(Body::Message(message)))
+/// Encodes a unary response of unbounded size.
+fn checked_reply(response: &impl Message) -> Result<Reply, Status> {
+    let message = codec::try_frame(response)?;
+    Ok(Reply::Message(Body::Message(message)))
 }
 
 fn check_size(service: &Service, context: &Context) -> Result<(), Status> {
@@ -389,13 +390,13 @@ fn check_size(service: &Service, context: &Context) -> Result<(), Status> {
     .map_err(Status::from)
 }
 
-/// Completes a header: the store sets the revision of an answer, and the node everything else.
-pub(super) fn complete(service: &Service, header: &mut Option<ResponseHeader>) {
+/// Fills in a response header, in which the state machine has set only the revision.
+pub(super) fn fill_header(service: &Service, header: &mut Option<ResponseHeader>) {
     let revision = header.as_ref().map_or(0, |header| header.revision);
     *header = Some(service.node.header(revision));
 }
 
-/// For the slow-request log: what the transaction is about.
+/// Returns the key that identifies a transaction in the slow request log.
 fn first_key(request: &TxnRequest) -> Bytes {
     use holdfast_proto::etcd::etcdserverpb::request_op::Request;
     if let Some(compare) = request.compare.first() {
@@ -409,17 +410,17 @@ fn first_key(request: &TxnRequest) -> Bytes {
     }
 }
 
-/// Stops the node, because its store cannot be read. Returns the error for the client.
-pub(super) fn fault(node: &Node, error: &holdfast_state::StoreError) -> Status {
+/// Stops the node because its store cannot be read, and returns the status for the client.
+pub(super) fn store_failure(node: &Node, error: &holdfast_state::StoreError) -> Status {
     node.stop_for(format!(
         "the store cannot be read: {}",
         holdfast_store::types::error_chain(error)
     ));
-    error::STORE_FAULT
+    error::STORE_FAILURE
 }
 
-/// The answer does not fit the command. This is a bug in the state machine.
-pub(super) fn mismatch() -> Status {
-    tracing::error!("a command got an answer of the wrong type");
-    error::STORE_FAULT
+/// Reports a response that does not match its command, which is a bug in the state machine.
+pub(super) fn unexpected_response() -> Status {
+    tracing::error!("a command returned a response of the wrong type");
+    error::STORE_FAILURE
 }

@@ -1,4 +1,4 @@
-//! The Lease service: grants, revokes, shows and keeps alive leases. The leader decides when a lease is over.
+//! The Lease service: grants, revokes, lists and renews leases. The leader decides when a lease expires.
 
 use std::pin::Pin;
 use std::task::{Context as TaskContext, Poll, ready};
@@ -21,118 +21,118 @@ use holdfast_store::raft::node::{Call, Node};
 use holdfast_store::types::{CallError, Renewed};
 use prost::Message as _;
 
-use super::codec::{self, Inbound};
+use super::codec::{self, InboundBody};
 use super::error::{self, Status};
-use super::guard::Guard;
-use super::messages::Messages;
-use super::{Context, Outcome, Rpc, Service, kv};
-use crate::metrics::GrpcMethod;
+use super::guard::RegistryGuard;
+use super::messages::MessageReader;
+use super::{Context, Reply, Rpc, Service, kv};
+use crate::metrics::MethodMetrics;
 
-/// How many leases of one stream are kept alive at once. Later requests wait.
-const AT_ONCE: usize = 1_000;
+/// The maximum number of keep-alives per stream that are processed together. Further requests wait.
+const MAX_BATCH_SIZE: usize = 1_000;
 
-/// The pause before the next question about a lease that may be over.
-const AGAIN: Duration = Duration::from_millis(20);
+/// The delay before retrying the renewal of a lease that may have expired.
+const RENEW_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// How long the keep-alives of a stream wait for one among them that is pending.
-const MAX_ROUND_DELAY: Duration = Duration::from_millis(200);
+/// How long a batch of keep-alives waits for one that is still pending.
+const MAX_BATCH_DELAY: Duration = Duration::from_millis(200);
 
-/// The pause between two questions while leadership moves.
-const PAUSE: Duration = Duration::from_millis(50);
+/// The delay between retries while there is no leader.
+const NO_LEADER_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Answers `LeaseGrant`.
+/// Handles `LeaseGrant`.
 pub(super) async fn grant(
     service: &Service,
     context: &Context,
     request: LeaseGrantRequest,
-) -> Result<Outcome, Status> {
-    context.guard.lease(request.id)?;
-    let mut answer = service.grant_lease(&context.call, request).await?;
-    kv::complete(service, &mut answer.header);
-    Ok(Outcome::of_message(&answer))
+) -> Result<Reply, Status> {
+    context.guard.check_lease(request.id)?;
+    let mut response = service.grant_lease(&context.call, request).await?;
+    kv::fill_header(service, &mut response.header);
+    Ok(Reply::unary(&response))
 }
 
-/// Answers `LeaseRevoke`.
+/// Handles `LeaseRevoke`.
 pub(super) async fn revoke(
     service: &Service,
     context: &Context,
     request: LeaseRevokeRequest,
-) -> Result<Outcome, Status> {
-    context.guard.lease(request.id)?;
+) -> Result<Reply, Status> {
+    context.guard.check_lease(request.id)?;
     let op = Op::LeaseRevoke(request);
-    let CommandResponse::LeaseRevoke(mut answer) = service.node.propose(&context.call, op).await?
+    let CommandResponse::LeaseRevoke(mut response) = service.node.propose(&context.call, op).await?
     else {
-        return Err(kv::mismatch());
+        return Err(kv::unexpected_response());
     };
-    kv::complete(service, &mut answer.header);
-    Ok(Outcome::of_message(&answer))
+    kv::fill_header(service, &mut response.header);
+    Ok(Reply::unary(&response))
 }
 
-/// Answers `LeaseTimeToLive`.
+/// Handles `LeaseTimeToLive`.
 pub(super) async fn time_to_live(
     service: &Service,
     context: &Context,
     request: LeaseTimeToLiveRequest,
-) -> Result<Outcome, Status> {
+) -> Result<Reply, Status> {
     let node = &service.node;
     let id = request.id;
     node.permit(&context.call, Access::Authenticated).await?;
-    let left = loop {
+    let lifetime = loop {
         match node.lease_left(id).await {
-            Err(CallError::NoLeader) if context.left() > PAUSE => tokio::time::sleep(PAUSE).await,
-            answer => break answer?,
+            Err(CallError::NoLeader) if context.remaining() > NO_LEADER_RETRY_INTERVAL => tokio::time::sleep(NO_LEADER_RETRY_INTERVAL).await,
+            response => break response?,
         }
     };
-    let mut answer = LeaseTimeToLiveResponse {
+    let mut response = LeaseTimeToLiveResponse {
         id,
         ttl: -1,
         ..LeaseTimeToLiveResponse::default()
     };
-    if let Some(left) = left {
-        answer.ttl = i64::try_from(left.left.as_secs()).unwrap_or(i64::MAX);
-        answer.granted_ttl = left.granted;
+    if let Some(lifetime) = lifetime {
+        response.ttl = i64::try_from(lifetime.left.as_secs()).unwrap_or(i64::MAX);
+        response.granted_ttl = lifetime.granted;
         if request.keys {
-            // This member must have applied what the leader had applied when it answered.
+            // This member must catch up with what the leader had applied when it responded.
             node.read_barrier(&context.call).await?;
-            answer.keys = keys_of(service, context, id).await?;
+            response.keys = attached_keys(service, context, id).await?;
         }
     }
-    answer.header = Some(node.header(node.reader().view().revision));
-    Ok(Outcome::of_message(&answer))
+    response.header = Some(node.header(node.reader().view().revision));
+    Ok(Reply::unary(&response))
 }
 
-/// The keys of a lease, if the caller may read all of them.
-async fn keys_of(service: &Service, context: &Context, id: i64) -> Result<Vec<Bytes>, Status> {
+/// Returns the keys attached to a lease, if the caller may read all of them.
+async fn attached_keys(service: &Service, context: &Context, id: i64) -> Result<Vec<Bytes>, Status> {
     let node = &service.node;
     node.permit(&context.call, Access::LeaseKeys(id)).await?;
     let keys = node.reader().leases().keys(id).unwrap_or_default();
-    // A key may have come to the lease since then.
+    // A key may have been attached since the check above.
     let auth = &node.reader().view().auth;
     for key in &keys {
-        context.guard.read(key, &[])?;
+        context.guard.check_read(key, &[])?;
         node.judge(&context.call.caller, Access::Read(key, &[]), auth)?;
     }
     Ok(keys)
 }
 
-/// Answers `LeaseLeases`.
+/// Handles `LeaseLeases`.
 pub(super) async fn leases(
     service: &Service,
     context: &Context,
     _: LeaseLeasesRequest,
-) -> Result<Outcome, Status> {
+) -> Result<Reply, Status> {
     let node = &service.node;
     node.permit(&context.call, Access::ListLeases).await?;
     let leases = node.leases().into_iter().map(|id| LeaseStatus { id });
-    let answer = LeaseLeasesResponse {
+    let response = LeaseLeasesResponse {
         leases: leases.collect(),
         header: Some(node.header(node.reader().view().revision)),
     };
-    Ok(Outcome::of_message(&answer))
+    Ok(Reply::unary(&response))
 }
 
 impl Service {
-    /// Grants a lease. Chooses an id if the request names none.
+    /// Grants a lease, generating an ID if the request has none.
     pub(super) async fn grant_lease(
         &self,
         call: &Call,
@@ -145,24 +145,24 @@ impl Service {
         Ok(self.node.grant_lease(call, request).await?)
     }
 
-    /// Answers `LeaseKeepAlive`.
+    /// Handles `LeaseKeepAlive`.
     pub(super) fn keep_alive<B>(
         &self,
         inbound: B,
         peer: &Peer,
         caller: Caller,
-    ) -> Result<KeepAlive<B>, Status>
+    ) -> Result<KeepAliveStream<B>, Status>
     where
-        B: Inbound,
+        B: InboundBody,
     {
-        let method = self.counters(Rpc::LeaseKeepAlive);
-        let limit = self.member.config.max_request_bytes + super::RECEIVE_SLACK;
-        Ok(KeepAlive {
-            messages: Messages::new(inbound, limit, method.clone()),
-            has_all: false,
-            asked: Vec::new(),
-            round: None,
-            guard: self.guard_of(peer, &caller),
+        let method = self.method_metrics(Rpc::LeaseKeepAlive);
+        let limit = self.member.config.max_request_bytes + super::GRPC_OVERHEAD_BYTES;
+        Ok(KeepAliveStream {
+            messages: MessageReader::new(inbound, limit, method.clone()),
+            is_half_closed: false,
+            requests: Vec::new(),
+            batch: None,
+            guard: self.guard_for(peer, &caller),
             node: self.node.clone(),
             caller,
             timeout: self.member.config.request_timeout,
@@ -172,120 +172,120 @@ impl Service {
 }
 
 /// A keep-alive that has no response yet.
-struct Unanswered {
+struct PendingKeepAlive {
     id: i64,
     deadline: Instant,
 }
 
-/// Yields the responses, and the requests that are still pending.
-type Round = Pin<
-    Box<dyn Future<Output = Result<(Vec<LeaseKeepAliveResponse>, Vec<Unanswered>), Status>> + Send>,
+/// Resolves to the responses of a batch, and the requests that are still pending.
+type BatchFuture = Pin<
+    Box<dyn Future<Output = Result<(Vec<LeaseKeepAliveResponse>, Vec<PendingKeepAlive>), Status>> + Send>,
 >;
 
-/// One stream of requests to keep leases alive. Those that are here are carried out together, and answered in order,
-/// except that a lease which waits for a stalled log does not hold up the others.
-pub(super) struct KeepAlive<B> {
-    messages: Messages<B>,
-    /// The client has ended its side of the stream.
-    has_all: bool,
-    asked: Vec<Unanswered>,
-    round: Option<Round>,
-    guard: Guard,
+/// A `LeaseKeepAlive` stream. Requests that have arrived are processed as a batch and get their responses in order,
+/// except that a lease waiting on a stalled log does not delay the others.
+pub(super) struct KeepAliveStream<B> {
+    messages: MessageReader<B>,
+    /// Whether the client has closed its side of the stream.
+    is_half_closed: bool,
+    requests: Vec<PendingKeepAlive>,
+    batch: Option<BatchFuture>,
+    guard: RegistryGuard,
     node: Node,
     caller: Caller,
     timeout: Duration,
-    method: GrpcMethod,
+    method: MethodMetrics,
 }
 
-impl<B> Stream for KeepAlive<B>
+impl<B> Stream for KeepAliveStream<B>
 where
-    B: Inbound,
+    B: InboundBody,
 {
     type Item = Result<Bytes, Status>;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut TaskContext<'_>) -> Poll<Option<Self::Item>> {
         let this = self.get_mut();
         loop {
-            while !this.has_all && this.asked.len() < AT_ONCE {
+            while !this.is_half_closed && this.requests.len() < MAX_BATCH_SIZE {
                 match this.messages.poll_next::<LeaseKeepAliveRequest>(context)? {
                     Poll::Ready(Some(request)) => {
-                        this.guard.lease(request.id)?;
-                        this.asked.push(Unanswered {
+                        this.guard.check_lease(request.id)?;
+                        this.requests.push(PendingKeepAlive {
                             id: request.id,
                             deadline: Instant::now() + this.timeout,
                         });
                     }
-                    Poll::Ready(None) => this.has_all = true,
+                    Poll::Ready(None) => this.is_half_closed = true,
                     Poll::Pending => break,
                 }
             }
-            if this.round.is_none() {
-                if this.asked.is_empty() {
-                    return match this.has_all {
+            if this.batch.is_none() {
+                if this.requests.is_empty() {
+                    return match this.is_half_closed {
                         true => Poll::Ready(None),
                         false => Poll::Pending,
                     };
                 }
-                let asked = std::mem::take(&mut this.asked);
+                let requests = std::mem::take(&mut this.requests);
                 let call = Call::of(this.caller.clone(), this.timeout);
-                this.round = Some(Box::pin(round(this.node.clone(), call, asked)));
+                this.batch = Some(Box::pin(renew_batch(this.node.clone(), call, requests)));
             }
-            if let Some(round) = &mut this.round {
-                let answers = ready!(round.as_mut().poll(context));
-                this.round = None;
-                let (answers, pending) = answers?;
-                this.asked.splice(..0, pending);
-                if answers.is_empty() {
+            if let Some(batch) = &mut this.batch {
+                let responses = ready!(batch.as_mut().poll(context));
+                this.batch = None;
+                let (responses, pending) = responses?;
+                this.requests.splice(..0, pending);
+                if responses.is_empty() {
                     continue;
                 }
                 let mut data = BytesMut::new();
-                for answer in &answers {
-                    codec::put_prefix(&mut data, answer.encoded_len());
-                    answer.encode_raw(&mut data);
+                for response in &responses {
+                    codec::put_prefix(&mut data, response.encoded_len());
+                    response.encode_raw(&mut data);
                 }
-                this.method.sent_many(answers.len(), data.len());
+                this.method.sent_batch(responses.len(), data.len());
                 return Poll::Ready(Some(Ok(data.freeze())));
             }
         }
     }
 }
 
-/// Keeps leases alive. Asks again for the pending ones, but for no longer than [`MAX_ROUND_DELAY`].
-async fn round(
+/// Renews a batch of leases. Pending renewals are retried for at most [`MAX_BATCH_DELAY`].
+async fn renew_batch(
     node: Node,
     call: Call,
-    asked: Vec<Unanswered>,
-) -> Result<(Vec<LeaseKeepAliveResponse>, Vec<Unanswered>), Status> {
-    for request in &asked {
+    requests: Vec<PendingKeepAlive>,
+) -> Result<(Vec<LeaseKeepAliveResponse>, Vec<PendingKeepAlive>), Status> {
+    for request in &requests {
         node.permit(&call, Access::LeaseRenew(request.id)).await?;
     }
-    let until = Instant::now() + MAX_ROUND_DELAY;
-    // Take the revision before the renewal: the lease was alive then.
+    let retry_deadline = Instant::now() + MAX_BATCH_DELAY;
+    // Read the revision before the renewal, so that the lease is known to be alive at that revision.
     let header: ResponseHeader = node.header(node.reader().view().revision);
-    let mut ttls = vec![None; asked.len()];
-    let mut open: Vec<usize> = (0..asked.len()).collect();
+    let mut ttls = vec![None; requests.len()];
+    let mut unresolved: Vec<usize> = (0..requests.len()).collect();
     loop {
-        let ids = open.iter().map(|&index| asked[index].id).collect();
-        for (&index, renewed) in open.iter().zip(node.keep_alive(&call, ids).await?) {
+        let ids = unresolved.iter().map(|&index| requests[index].id).collect();
+        for (&index, renewed) in unresolved.iter().zip(node.keep_alive(&call, ids).await?) {
             if let Renewed::Ttl(ttl) = renewed {
                 ttls[index] = Some(ttl);
             }
         }
-        open.retain(|&index| ttls[index].is_none());
-        if open.is_empty() || Instant::now() >= until {
+        unresolved.retain(|&index| ttls[index].is_none());
+        if unresolved.is_empty() || Instant::now() >= retry_deadline {
             break;
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(RENEW_RETRY_INTERVAL).await;
     }
     let (mut responses, mut pending) = (Vec::new(), Vec::new());
-    for (request, ttl) in asked.into_iter().zip(ttls) {
+    for (request, ttl) in requests.into_iter().zip(ttls) {
         match ttl {
             Some(ttl) => responses.push(LeaseKeepAliveResponse {
                 header: Some(header),
                 id: request.id,
                 ttl,
             }),
-            // A command about the lease is stuck on its way to the log, so nobody can say whether it is alive.
+            // A command for this lease is still in flight, so it is unknown whether the lease is alive.
             None if Instant::now() >= request.deadline => return Err(error::TIMEOUT),
             None => pending.push(request),
         }

@@ -1,8 +1,8 @@
-//! The Lock service: the client whose key is the oldest under a name holds the lock.
+//! The Lock service. The client with the oldest key under the lock's name holds the lock.
 //!
-//! A key ends with its lease, so a lock never outlives its holder. But only the store knows whether a client still
-//! holds the lock. So a client that writes under a lock compares the key's revision of creation in the same
-//! transaction. That also fences off an old holder (docs/guarantees.md).
+//! A key expires with its lease, so a lock never outlives its holder. However, only the store knows whether a client
+//! still holds the lock. A client that writes under a lock therefore compares the key's create revision in the same
+//! transaction, which also fences off previous holders (docs/guarantees.md).
 
 use bytes::Bytes;
 use holdfast_proto::etcd::etcdserverpb::request_op::Request as Operation;
@@ -14,24 +14,24 @@ use holdfast_proto::etcd::v3lockpb::{LockRequest, LockResponse, UnlockRequest, U
 use holdfast_store::watch::end_of_prefix;
 
 use super::error::{self, Status};
-use super::follow::{self, Inside};
-use super::{Context, Outcome, Service};
+use super::follow::{self, LocalClient};
+use super::{Context, Reply, Service};
 
-/// Answers `Lock`, once the lock is held.
+/// Handles `Lock`. Responds once the lock is acquired.
 pub(super) async fn lock(
     service: &Service,
     context: &Context,
     request: LockRequest,
-) -> Result<Outcome, Status> {
-    let inside = Inside::new(service, context);
-    let lease = inside.lease(service, request.lease).await?;
-    let key: Bytes = follow::place(&request.name, lease).into();
-    let own = || RangeRequest {
+) -> Result<Reply, Status> {
+    let client = LocalClient::new(service, context);
+    let lease = client.lease(service, request.lease).await?;
+    let key: Bytes = follow::waiter_key(&request.name, lease).into();
+    let get_own_key = || RangeRequest {
         key: key.clone(),
         ..RangeRequest::default()
     };
     let prefix = follow::prefix(&request.name);
-    // Every member applies this transaction, so it only counts the queue, which needs no scan.
+    // Every member applies this transaction, so it only counts the waiters, which needs no scan.
     let count = || {
         follow::operation(Operation::RequestRange(RangeRequest {
             key: prefix.clone().into(),
@@ -45,95 +45,95 @@ pub(super) async fn lock(
         lease,
         ..PutRequest::default()
     };
-    let entered = inside
+    let enqueued = client
         .txn(TxnRequest {
             compare: vec![follow::created_at(&key, 0)],
             success: vec![follow::operation(Operation::RequestPut(put)), count()],
-            failure: vec![follow::operation(Operation::RequestRange(own())), count()],
+            failure: vec![follow::operation(Operation::RequestRange(get_own_key())), count()],
         })
         .await?;
-    let mut header = entered.header;
-    let created = match follow::found(&entered, 0).first() {
-        Some(before) if !entered.succeeded => before.create_revision,
+    let mut header = enqueued.header;
+    let created = match follow::found(&enqueued, 0).first() {
+        Some(existing) if !enqueued.succeeded => existing.create_revision,
         _ => header.map_or(0, |header| header.revision),
     };
-    let place = Place {
-        inside: inside.alone(),
+    let waiter = Waiter {
+        client: client.for_cleanup(),
         key: key.clone(),
         created,
-        is_kept: false,
+        keeps_key: false,
     };
-    let queue = entered.responses.get(1).and_then(|op| op.response.as_ref());
+    let queue = enqueued.responses.get(1).and_then(|op| op.response.as_ref());
     if !matches!(queue, Some(Response::ResponseRange(queue)) if queue.count == 1) {
-        inside.wait_for_turn(&prefix, created).await?;
-        // The lease may have ended meanwhile, and with it the key; and somebody may have made it again.
-        let held = inside
+        client.wait_for_predecessors(&prefix, created).await?;
+        // The lease may have expired in the meantime, deleting the key, and the key may have been recreated.
+        let held = client
             .txn(TxnRequest {
                 compare: vec![follow::created_at(&key, created)],
-                success: vec![follow::operation(Operation::RequestRange(own()))],
+                success: vec![follow::operation(Operation::RequestRange(get_own_key()))],
                 failure: Vec::new(),
             })
             .await?;
         if !held.succeeded {
-            place.keep();
+            waiter.keep();
             return Err(error::SESSION_EXPIRED);
         }
         header = held.header;
     }
-    place.keep();
-    Ok(Outcome::of_message(&LockResponse { header, key }))
+    waiter.keep();
+    Ok(Reply::unary(&LockResponse { header, key }))
 }
 
-/// Answers `Unlock`.
+/// Handles `Unlock`.
 pub(super) async fn unlock(
     service: &Service,
     context: &Context,
     request: UnlockRequest,
-) -> Result<Outcome, Status> {
+) -> Result<Reply, Status> {
     if request.key.is_empty() {
-        return Err(error::inner(&error::EMPTY_KEY));
+        return Err(error::as_unknown(&error::EMPTY_KEY));
     }
     let delete = DeleteRangeRequest {
         key: request.key,
         ..DeleteRangeRequest::default()
     };
-    let answer = Inside::new(service, context)
+    let response = LocalClient::new(service, context)
         .txn(TxnRequest {
             success: vec![follow::operation(Operation::RequestDeleteRange(delete))],
             ..TxnRequest::default()
         })
         .await?;
-    let header = answer.header;
-    Ok(Outcome::of_message(&UnlockResponse { header }))
+    let header = response.header;
+    Ok(Reply::unary(&UnlockResponse { header }))
 }
 
-/// A place in the queue for a lock. A call that stops waiting, also because its client is gone, leaves the queue.
-struct Place {
-    inside: Inside,
+/// An entry in a lock's wait queue. Deletes its key on drop, that is, if the call fails or is canceled.
+struct Waiter {
+    client: LocalClient,
     key: Bytes,
     /// The revision at which the key was created.
     created: i64,
-    is_kept: bool,
+    keeps_key: bool,
 }
 
-impl Place {
+impl Waiter {
     fn keep(mut self) {
-        self.is_kept = true;
+        self.keeps_key = true;
     }
 }
 
-impl Drop for Place {
+impl Drop for Waiter {
     fn drop(&mut self) {
-        if self.is_kept {
+        if self.keeps_key {
             return;
         }
-        let inside = self.inside.alone();
-        let leave = follow::remove(&self.key, self.created);
-        // The call is over, so nobody waits for this. If it fails, the key ends with its lease.
+        let client = self.client.for_cleanup();
+        let delete = follow::remove(&self.key, self.created);
+        // The call has ended, so this runs in the background. If it fails, the key expires with its lease.
         tokio::spawn(async move {
-            if let Err(error) = inside.txn(leave).await {
+            if let Err(error) = client.txn(delete).await {
                 tracing::debug!(
-                    reason = error.text(),
+                    reason = error.message(),
                     "cannot remove the key of a client that no longer waits for the lock"
                 );
             }

@@ -1,4 +1,4 @@
-//! The Maintenance service: the status of this member, alarms, moves of leadership, and what it says to downgrades.
+//! The Maintenance service: status, alarms, leadership transfer, downgrade, defragmentation, hashes and snapshots.
 
 use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
@@ -13,26 +13,26 @@ use holdfast_store::types::MoveError;
 use holdfast_store::version::{ETCD_CLUSTER_VERSION, ETCD_VERSION, HOLDFAST_VERSION};
 
 use super::error::{self, Status};
-use super::{Context, Outcome, Service, kv};
+use super::{Context, Reply, Service, kv};
 
-/// Answers `Status`, from this member alone.
+/// Handles `Status`, using only local state.
 pub(super) async fn status(
     service: &Service,
     _context: &Context,
     _request: StatusRequest,
-) -> Result<Outcome, Status> {
+) -> Result<Reply, Status> {
     let node = &service.node;
     let status = node.status();
     let (quota, space) = (&node.admission().quota, &node.admission().space);
     let bytes = |bytes| i64::try_from(bytes).unwrap_or(i64::MAX);
     let view = node.reader().view();
-    let no_leader = (!status.has_leader).then(|| error::NO_LEADER.text().to_owned());
+    let no_leader = (!status.has_leader).then(|| error::NO_LEADER.message().to_owned());
     let alarms = view.alarms.list(AlarmType::None as i32);
     let errors = no_leader
         .into_iter()
-        .chain(alarms.iter().map(alarm_text))
+        .chain(alarms.iter().map(format_alarm))
         .chain(space.complaint());
-    let answer = StatusResponse {
+    let response = StatusResponse {
         header: Some(node.header(view.revision)),
         version: ETCD_VERSION.to_owned(),
         db_size: bytes(quota.size()),
@@ -47,17 +47,17 @@ pub(super) async fn status(
         db_size_quota: service.member.config.quota_backend_bytes,
         downgrade_info: Some(DowngradeInfo::default()),
     };
-    Ok(Outcome::of_message(&answer))
+    Ok(Reply::unary(&response))
 }
 
-/// Answers `Alarm`. A list is as fresh as a linearizable read; a change goes through the log.
+/// Handles `Alarm`. Listing is linearizable, and changes go through the Raft log.
 pub(super) async fn alarm(
     service: &Service,
     context: &Context,
     request: AlarmRequest,
-) -> Result<Outcome, Status> {
+) -> Result<Reply, Status> {
     let node = &service.node;
-    let mut answer = match AlarmAction::try_from(request.action) {
+    let mut response = match AlarmAction::try_from(request.action) {
         Ok(AlarmAction::Get) => {
             let view = node
                 .read(&context.call, Access::Authenticated, false)
@@ -69,65 +69,65 @@ pub(super) async fn alarm(
         }
         Ok(AlarmAction::Activate | AlarmAction::Deactivate) => {
             node.permit(&context.call, Access::Root).await?;
-            context.guard.maintain()?;
-            // A client that clears the alarm has just made room and will write at once. So read the new size now.
+            context.guard.check_maintenance()?;
+            // A client that clears the alarm has just freed space and will write immediately, so refresh the size now.
             node.admission().quota.look(&**node.engine());
             let is_corrupt = request.alarm() == AlarmType::Corrupt;
-            let answer = node.propose(&context.call, Op::Alarm(request)).await?;
-            // If the alarm is cleared while the members still differ, it must come back.
+            let response = node.propose(&context.call, Op::Alarm(request)).await?;
+            // If the members still diverge, the alarm must be raised again.
             if is_corrupt {
                 node.compare_soon();
             }
-            match answer {
-                CommandResponse::Alarm(answer) => answer,
-                _ => return Err(kv::mismatch()),
+            match response {
+                CommandResponse::Alarm(response) => response,
+                _ => return Err(kv::unexpected_response()),
             }
         }
-        // In etcd such a request ends the server.
+        // Such a request crashes etcd.
         Err(_) => return Err(error::UNKNOWN_METHOD),
     };
-    kv::complete(service, &mut answer.header);
-    Ok(Outcome::of_message(&answer))
+    kv::fill_header(service, &mut response.header);
+    Ok(Reply::unary(&response))
 }
 
-/// Answers `MoveLeader`, without a header, as etcd does.
+/// Handles `MoveLeader`. The response has no header, as in etcd.
 pub(super) async fn move_leader(
     service: &Service,
     _context: &Context,
     request: MoveLeaderRequest,
-) -> Result<Outcome, Status> {
+) -> Result<Reply, Status> {
     let moved = service.node.move_leader(request.target_id).await;
     moved.map_err(|error| match error {
         MoveError::NotLeader => error::NOT_LEADER,
         MoveError::BadTarget => error::BAD_TRANSFEREE,
-        MoveError::TooSlow => error::TRANSFER_TOO_SLOW,
+        MoveError::TooSlow => error::LEADER_TRANSFER_TIMEOUT,
     })?;
-    Ok(Outcome::of_message(&MoveLeaderResponse::default()))
+    Ok(Reply::unary(&MoveLeaderResponse::default()))
 }
 
-/// Answers `Downgrade`. Here, members go back to an older version without it, and never to another etcd's.
+/// Handles `Downgrade`. Holdfast members are downgraded without this RPC, and never to an older etcd version.
 pub(super) async fn downgrade(
     service: &Service,
     _context: &Context,
     request: DowngradeRequest,
-) -> Result<Outcome, Status> {
+) -> Result<Reply, Status> {
     let view = service.node.reader().view();
     let cluster = minor(ETCD_CLUSTER_VERSION);
     match DowngradeAction::try_from(request.action) {
-        // None is ever under way. As in etcd, that is no error.
+        // No downgrade is ever in progress. As in etcd, that is not an error.
         Ok(DowngradeAction::Cancel) => {
             let (major, minor) = cluster.unwrap_or_default();
-            Ok(Outcome::of_message(&DowngradeResponse {
+            Ok(Reply::unary(&DowngradeResponse {
                 header: Some(service.node.header(view.revision)),
                 version: format!("{major}.{minor}"),
             }))
         }
         Ok(DowngradeAction::Validate | DowngradeAction::Enable) => {
             let target = minor(&request.version).ok_or(error::BAD_DOWNGRADE_FORMAT)?;
-            // As in etcd, a cluster could only go back by one minor version.
+            // As in etcd, the only valid target is the previous minor version.
             let is_next = cluster.is_some_and(|(major, minor)| (major, minor - 1) == target);
             Err(if is_next {
-                error::no_downgrade(view.feature_level)
+                error::downgrade_unsupported(view.feature_level)
             } else {
                 error::BAD_DOWNGRADE_TARGET
             })
@@ -136,7 +136,7 @@ pub(super) async fn downgrade(
     }
 }
 
-/// Major and minor version of a text such as `3.6` or `3.6.2`.
+/// Parses the major and minor numbers of a version such as `3.6` or `3.6.2`.
 fn minor(version: &str) -> Option<(i64, i64)> {
     let (plain, _) = version.split_once(['-', '+']).unwrap_or((version, ""));
     let numbers = plain.split('.').map(|part| part.parse().ok());
@@ -146,20 +146,20 @@ fn minor(version: &str) -> Option<(i64, i64)> {
     }
 }
 
-/// etcd's storage version, and behind it, where versions have room for such things, what Holdfast's members agree on.
-fn storage_version(level: u32) -> String {
-    format!("{ETCD_CLUSTER_VERSION}+holdfast-{HOLDFAST_VERSION}.level-{level}")
+/// Returns etcd's storage version, with the Holdfast version and the cluster's feature level as semver build metadata.
+fn storage_version(feature_level: u32) -> String {
+    format!("{ETCD_CLUSTER_VERSION}+holdfast-{HOLDFAST_VERSION}.level-{feature_level}")
 }
 
-/// The version and the cluster's level that a member of Holdfast tells in its storage version. An etcd tells none.
-pub fn told_in(storage_version: &str) -> Option<(&str, u32)> {
+/// Extracts the Holdfast version and the feature level from a member's storage version. Returns `None` for etcd.
+pub fn parse_storage_version(storage_version: &str) -> Option<(&str, u32)> {
     let (_, own) = storage_version.split_once("+holdfast-")?;
-    let (version, level) = own.rsplit_once(".level-")?;
-    Some((version, level.parse().ok()?))
+    let (version, feature_level) = own.rsplit_once(".level-")?;
+    Some((version, feature_level.parse().ok()?))
 }
 
-/// An alarm as etcd prints it among the errors of a status.
-fn alarm_text(alarm: &AlarmMember) -> String {
+/// Formats an alarm the way etcd does in `StatusResponse.errors`.
+fn format_alarm(alarm: &AlarmMember) -> String {
     let mut parts = Vec::new();
     if alarm.member_id != 0 {
         parts.push(format!("memberID:{}", alarm.member_id));
@@ -177,21 +177,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_storage_version_tells_version_and_level() {
-        let told = storage_version(7);
-        assert!(told.starts_with("3.7.0+"), "{told}");
-        assert_eq!(told_in(&told), Some((HOLDFAST_VERSION, 7)));
+    fn storage_version_round_trips() {
+        let version = storage_version(7);
+        assert!(version.starts_with("3.7.0+"), "{version}");
+        assert_eq!(parse_storage_version(&version), Some((HOLDFAST_VERSION, 7)));
         assert_eq!(
-            told_in("3.7.0+holdfast-1.0.0-rc.2.level-8"),
+            parse_storage_version("3.7.0+holdfast-1.0.0-rc.2.level-8"),
             Some(("1.0.0-rc.2", 8))
         );
-        for of_etcd in ["", "3.7.0", "3.7.0+other"] {
-            assert_eq!(told_in(of_etcd), None);
+        for etcd_version in ["", "3.7.0", "3.7.0+other"] {
+            assert_eq!(parse_storage_version(etcd_version), None);
         }
     }
 
     #[test]
-    fn versions_to_go_back_to_are_read_as_etcd_reads_them() {
+    fn downgrade_versions_are_parsed_as_in_etcd() {
         for version in ["3.6", "3.6.0", "3.6.12", "3.6.0-rc.1", "3.6.0+x"] {
             assert_eq!(minor(version), Some((3, 6)), "{version}");
         }
@@ -202,7 +202,7 @@ mod tests {
 
     #[test]
     fn alarms_are_printed_as_go_prints_messages() {
-        let text = |member_id, alarm| alarm_text(&AlarmMember { member_id, alarm });
+        let text = |member_id, alarm| format_alarm(&AlarmMember { member_id, alarm });
         assert_eq!(text(7, 1), "memberID:7 alarm:NOSPACE");
         assert_eq!(
             text(u64::MAX, 2),

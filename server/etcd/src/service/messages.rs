@@ -1,4 +1,4 @@
-//! The messages of a request stream, as they come.
+//! Decodes the messages of a request stream as they arrive.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -6,34 +6,34 @@ use std::task::{Context, Poll};
 use bytes::{Buf, BytesMut};
 use prost::Message;
 
-use super::codec::{Inbound, PREFIX};
+use super::codec::{InboundBody, PREFIX_LEN};
 use super::error::{self, Status};
-use crate::metrics::GrpcMethod;
+use crate::metrics::MethodMetrics;
 
-/// Reads messages of one type from a body, until the client has ended its side of the stream.
-pub(super) struct Messages<B> {
-    /// None once the client has ended its side of the stream.
+/// Reads messages from a request body until the client closes its side of the stream.
+pub(super) struct MessageReader<B> {
+    /// `None` once the client has closed its side of the stream.
     inbound: Option<B>,
-    unread: BytesMut,
+    buffer: BytesMut,
     limit: usize,
-    method: GrpcMethod,
+    method: MethodMetrics,
 }
 
-impl<B> Messages<B>
+impl<B> MessageReader<B>
 where
-    B: Inbound,
+    B: InboundBody,
 {
-    /// Reads from a body. A message may be `limit` bytes long.
-    pub(super) fn new(inbound: B, limit: usize, method: GrpcMethod) -> Self {
+    /// Creates a reader for messages of at most `limit` bytes.
+    pub(super) fn new(inbound: B, limit: usize, method: MethodMetrics) -> Self {
         Self {
             inbound: Some(inbound),
-            unread: BytesMut::new(),
+            buffer: BytesMut::new(),
             limit,
             method,
         }
     }
 
-    /// The next message; none when there will be no more.
+    /// Polls for the next message. Returns `None` at the end of the stream.
     pub(super) fn poll_next<M: Message + Default>(
         &mut self,
         context: &mut Context<'_>,
@@ -47,15 +47,15 @@ where
             };
             match Pin::new(inbound).poll_frame(context) {
                 Poll::Pending => {
-                    // Most streams wait for a long time between messages, so free the buffer.
-                    if self.unread.is_empty() {
-                        self.unread = BytesMut::new();
+                    // Most streams are idle for a long time between messages, so free the buffer.
+                    if self.buffer.is_empty() {
+                        self.buffer = BytesMut::new();
                     }
                     return Poll::Pending;
                 }
                 Poll::Ready(Some(Ok(frame))) => {
                     if let Ok(data) = frame.into_data() {
-                        self.unread.extend_from_slice(&data);
+                        self.buffer.extend_from_slice(&data);
                     }
                 }
                 Poll::Ready(Some(Err(error))) => return Poll::Ready(Err(error.into())),
@@ -64,9 +64,9 @@ where
         }
     }
 
-    /// The next message, if all of it has arrived.
+    /// Decodes the next message if it has arrived completely.
     fn take<M: Message + Default>(&mut self) -> Result<Option<M>, Status> {
-        let Some(&[is_compressed, ref length @ ..]) = self.unread.first_chunk::<PREFIX>() else {
+        let Some(&[is_compressed, ref length @ ..]) = self.buffer.first_chunk::<PREFIX_LEN>() else {
             return Ok(None);
         };
         if is_compressed != 0 {
@@ -74,14 +74,14 @@ where
         }
         let length = u32::from_be_bytes(*length) as usize;
         if length > self.limit {
-            return Err(error::message_too_long(length, self.limit));
+            return Err(error::request_message_too_large(length, self.limit));
         }
-        if self.unread.len() < PREFIX + length {
+        if self.buffer.len() < PREFIX_LEN + length {
             return Ok(None);
         }
         self.method.received(length);
-        self.unread.advance(PREFIX);
-        let message = self.unread.split_to(length).freeze();
+        self.buffer.advance(PREFIX_LEN);
+        let message = self.buffer.split_to(length).freeze();
         M::decode(message).map(Some).map_err(|_| error::MALFORMED)
     }
 }

@@ -1,7 +1,5 @@
-//! The etcd v3 API of a node: passes each request to the handler of its method, and returns the answer.
-//!
-//! Dispatch is one match on the RPC (`rpcs.rs`, which also says who may call it). A unary call is read, handled and
-//! answered in the task of its stream: there are no layers, and only what is rare is boxed.
+//! The state that all services share, and the request pipeline around their handlers: metadata, authentication,
+//! authorization, decoding and metrics.
 
 mod auth;
 mod big_list;
@@ -34,13 +32,13 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use codec::Pieces;
-use defragment::Defragments;
-use ending::{Cuts, Ending};
+use codec::ResponseStream;
+use defragment::Defragmenter;
+use ending::{LeaderLossNotifier, Cancellable};
 pub use error::Status;
-pub(crate) use frames::Frames;
+pub(crate) use frames::GrpcBody;
 use futures_util::{Stream, TryStreamExt as _};
-use guard::{Guard, Privilege};
+use guard::{RegistryGuard, Privilege};
 pub use holdfast_net::body::Body;
 use holdfast_net::listener::{Arriving, Peer, Serve};
 use holdfast_net::offload::Offload;
@@ -52,66 +50,66 @@ use holdfast_store::raft::node::{Call, Node};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Method as HttpMethod, Request, Response, Version};
 use prost::Message;
-pub use rpcs::{Rpc, Rule};
+pub use rpcs::{Rpc, AuthRule};
 use tokio::sync::Semaphore;
 use tokio::sync::watch::Receiver;
 use tonic::Code;
-use unread::ListMemory;
+use unread::MemoryBudget;
 
-use crate::authentication::{ConnectionAuth, Login};
-use crate::http::Web;
-use crate::metrics::GrpcMethod;
+use crate::authentication::{ConnectionAuth, Authenticator};
+use crate::http::HttpHandler;
+use crate::metrics::MethodMetrics;
 
-/// The group of Kubernetes' administrators. A certificate with this organization has full access.
+/// The Kubernetes administrators group. A certificate with this organization has full access.
 const SYSTEM_MASTERS: &str = "system:masters";
 
-/// How much longer than `--max-request-bytes` a message may be before it is not even read.
-pub(crate) const RECEIVE_SLACK: usize = 512 * 1024;
+/// How far a message may exceed `--max-request-bytes` before it is rejected without being read.
+pub(crate) const GRPC_OVERHEAD_BYTES: usize = 512 * 1024;
 
-/// The settings of the services.
+/// Configuration of the gRPC services.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// How long the rest of a long answer is kept while its client reads nothing.
+    /// How long a large response is kept while its client reads nothing.
     pub unread_timeout: Duration,
-    /// A request that takes longer is logged.
+    /// Requests that take longer than this are logged.
     pub slow_request: Duration,
     /// Whether the latency of each gRPC method is recorded in a histogram.
     pub has_extensive_metrics: bool,
-    /// When `/registry/` is guarded.
+    /// When the registry guard protects `/registry/`.
     pub guard: Enforcement,
-    /// Whether the client port has the resource API's certificates, for lack of its own. That authority also signs for
-    /// kubelets and tenants, so only its administrators count here.
-    pub borrows_tls: bool,
+    /// Whether the client port has no certificates of its own and uses those of the Kubernetes API. That CA also signs
+    /// for kubelets and tenants, so only its administrator certificates grant privileges.
+    pub uses_kubernetes_ca: bool,
 }
 
-/// Everything that answers on the client port; one for a node, shared by all connections.
+/// The state of the gRPC services. There is one per node, shared by all connections.
 pub struct Service {
     pub(crate) member: MemberHandle,
     pub(crate) node: Node,
     /// The metrics of each method, indexed by [`Rpc`].
-    methods: Vec<GrpcMethod>,
+    methods: Vec<MethodMetrics>,
     pub(crate) options: Options,
-    /// True from the moment on when the server begins to stop.
+    /// Becomes true when shutdown begins.
     pub(crate) stopping: Receiver<bool>,
-    /// Runs hashes; each one reads the whole store.
+    /// Computes hashes, each of which reads the whole store.
     hashes: Offload,
-    /// Runs reads that are too long for a shard.
-    long_reads: Arc<Offload>,
-    /// Searches long queues of lock waiters and election candidates, apart from other long reads.
+    /// Runs reads that are too large for a shard.
+    large_reads: Arc<Offload>,
+    /// Scans long queues of lock waiters and election candidates, separately from other large reads.
     queue_scans: Arc<Offload>,
-    /// Memory of the answers that are sent while they are read, in KiB.
-    list_memory: Arc<ListMemory>,
-    defragments: Defragments,
-    /// Snapshots being made or sent.
+    /// The memory budget of large range responses.
+    range_memory: Arc<MemoryBudget>,
+    defragmenter: Defragmenter,
+    /// Limits the snapshots in progress.
     snapshots: Arc<Semaphore>,
-    /// Cuts streams that asked for a leader.
-    cuts: Cuts,
-    login: Login,
-    web: Web,
+    /// Cancels the streams that require a leader.
+    leader_loss: LeaderLossNotifier,
+    authenticator: Authenticator,
+    http: HttpHandler,
 }
 
-/// What a learner answers; of the reads, only serializable ones.
-const LEARNERS: [Rpc; 6] = [
+/// The RPCs that a learner serves. Reads must be serializable.
+const LEARNER_RPCS: [Rpc; 6] = [
     Rpc::Range,
     Rpc::RangeStream,
     Rpc::Status,
@@ -120,123 +118,123 @@ const LEARNERS: [Rpc; 6] = [
     Rpc::HealthWatch,
 ];
 
-/// The metadata with which a client says that it needs a leader.
+/// The metadata key with which a client requires a leader.
 const HAS_LEADER: &str = "hasleader";
 
-/// Hashes that may run at once; more would only take the disk from everybody else.
-const HASHES: usize = 1;
+/// More concurrent hashes would only take disk bandwidth from other requests.
+const MAX_CONCURRENT_HASHES: usize = 1;
 
-/// Long reads that run at once, for the same reason.
-const LONG_READS: usize = 2;
+/// Limited for the same reason as hashes.
+const MAX_CONCURRENT_LARGE_READS: usize = 2;
 
-/// See [`Service::list_memory`].
-const LIST_MEMORY_KIB: u32 = 64 << 10;
+/// See [`Service::range_memory`].
+const RANGE_MEMORY_KIB: u32 = 64 << 10;
 
-/// Snapshots that may be made or sent at once: each takes disk space for the whole state.
-const SNAPSHOTS: usize = 2;
+/// Each snapshot in progress takes as much disk space as the whole state.
+const MAX_CONCURRENT_SNAPSHOTS: usize = 2;
 
-/// What a handler knows besides its request.
+/// The per-request state passed to a handler.
 pub(crate) struct Context {
     pub(crate) call: Call,
-    guard: Guard,
+    guard: RegistryGuard,
     /// The length of the encoded request.
     pub(crate) received: usize,
     started: Instant,
     peer: SocketAddr,
-    /// The client's deadline comes before the server's.
+    /// Whether the client's deadline is earlier than the server's.
     is_client_deadline: bool,
-    /// The client's deadline, if it has one.
+    /// The client's timeout, if it set one.
     client_timeout: Option<Duration>,
 }
 
-/// What a handler gives back.
-pub(crate) enum Outcome {
-    /// The one message of the answer.
+/// The successful result of a handler.
+pub(crate) enum Reply {
+    /// A single message.
     Message(Body),
-    /// Messages that are made while they are sent, and counted there.
-    Pieces(Pieces),
+    /// Messages that are produced while they are sent. The producer records them in the metrics.
+    Stream(ResponseStream),
 }
 
-/// For the log: what a request was about.
-struct Subject<'a> {
+/// Describes a request in the slow request log.
+struct RequestSummary<'a> {
     key: &'a [u8],
     range_end: &'a [u8],
     count: i64,
 }
 
-impl Outcome {
-    /// The one message of an answer that is always short.
-    fn of_message(message: &impl Message) -> Self {
+impl Reply {
+    /// Replies with a single message of bounded size.
+    fn unary(message: &impl Message) -> Self {
         Self::Message(Body::Message(codec::frame(message)))
     }
 
-    /// Many messages, each in one piece. `method` counts them.
-    fn of_messages<S>(method: &GrpcMethod, messages: S) -> Self
+    /// Replies with a stream of encoded messages, and records each in `method`.
+    fn streaming<S>(method: &MethodMetrics, messages: S) -> Self
     where
         S: Stream<Item = Result<Bytes, Status>> + Send + 'static,
     {
         let method = method.clone();
         let counted = messages.inspect_ok(move |message| method.sent(message.len()));
-        Self::Pieces(Box::pin(counted))
+        Self::Stream(Box::pin(counted))
     }
 
-    /// Bytes of the one message.
-    fn sent(&self) -> usize {
+    /// Returns the size of a single message, or 0 for a stream.
+    fn encoded_len(&self) -> usize {
         match self {
             Self::Message(Body::Message(message)) => message.len(),
             Self::Message(Body::Chunked(chunks)) => chunks.remaining(),
-            Self::Message(_) | Self::Pieces(_) => 0,
+            Self::Message(_) | Self::Stream(_) => 0,
         }
     }
 }
 
 impl Context {
-    /// Time since the request was read.
+    /// Returns the time since the request was read.
     fn elapsed(&self) -> Duration {
         self.started.elapsed()
     }
 
-    /// What is left of the time that the request may take.
-    fn left(&self) -> Duration {
+    /// Returns the time until the request times out.
+    fn remaining(&self) -> Duration {
         self.call.timeout.saturating_sub(self.elapsed())
     }
 
-    /// The same by the client's own deadline alone, for requests that may take as long as the client likes.
-    fn client_left(&self) -> Option<Duration> {
+    /// Returns the time until the client's deadline, for requests that the server's timeout does not limit.
+    fn client_remaining(&self) -> Option<Duration> {
         let timeout = self.client_timeout?;
         Some(timeout.saturating_sub(self.elapsed()))
     }
 
-    /// Logs the request if it took long. `read_from` is when it began to read the store.
-    fn watch_slow<'a>(
+    /// Logs the request if it was slow. `read_start` is the elapsed time at which it began to read the store.
+    fn log_if_slow<'a>(
         &self,
         service: &Service,
         method: &'static str,
-        read_from: Option<Duration>,
+        read_start: Option<Duration>,
         sent: usize,
-        subject: impl FnOnce() -> Subject<'a>,
+        summary: impl FnOnce() -> RequestSummary<'a>,
     ) {
         let took = self.elapsed();
         if took < service.options.slow_request {
             return;
         }
-        let subject = subject();
+        let summary = summary();
         let [(_, queued), (_, committed), (_, applied)] = self.call.timings.stages();
         tracing::warn!(
             method,
-            key = %subject.key.escape_ascii(),
-            range_end = %subject.range_end.escape_ascii(),
-            count = subject.count,
+            key = %summary.key.escape_ascii(),
+            range_end = %summary.range_end.escape_ascii(),
+            count = summary.count,
             request_bytes = self.received,
             response_bytes = sent,
             took_ms = millis(took),
-            // For a write: the time it waited for its turn, for the log, and for the state machine.
+            // For a write: the time spent in the proposal queue, on the commit, and in the state machine.
             queued_ms = millis(queued),
             committed_ms = millis(committed),
             applied_ms = millis(applied),
-            // For a read: the time until it was allowed, then the time to read and encode.
-            confirmed_ms = millis(read_from.unwrap_or_default()),
-            read_ms = millis(read_from.map_or(Duration::ZERO, |from| took.saturating_sub(from))),
+            // For a read: the time until it was confirmed, then the time to read and encode.
+            confirmed_ms = millis(read_start.unwrap_or_default()),
+            read_ms = millis(read_start.map_or(Duration::ZERO, |from| took.saturating_sub(from))),
             user = self.call.caller.name(),
             peer = %self.peer,
             "slow request"
@@ -249,13 +247,13 @@ fn millis(duration: Duration) -> f64 {
 }
 
 impl Service {
-    /// The guard of `/registry/` for one client. If etcd's authentication is enabled, its roles apply as well.
-    fn guard_of(&self, peer: &Peer, caller: &Caller) -> Guard {
+    /// Returns the registry guard for a client. If etcd's authentication is enabled, its roles apply as well.
+    fn guard_for(&self, peer: &Peer, caller: &Caller) -> RegistryGuard {
         let (by_certificate, by_user) = (
-            self.privilege_of_certificate(peer),
-            self.privilege_of_user(caller),
+            self.certificate_privilege(peer),
+            self.user_privilege(caller),
         );
-        Guard::new(
+        RegistryGuard::new(
             self.node.reader().clone(),
             self.options.guard,
             by_certificate,
@@ -263,7 +261,7 @@ impl Service {
         )
     }
 
-    fn privilege_of_certificate(&self, peer: &Peer) -> Privilege {
+    fn certificate_privilege(&self, peer: &Peer) -> Privilege {
         if peer.certificate().is_none() {
             return Privilege::Anonymous;
         }
@@ -276,13 +274,13 @@ impl Service {
             {
                 Privilege::Admin
             }
-            _ if self.options.borrows_tls => Privilege::Anonymous,
+            _ if self.options.uses_kubernetes_ca => Privilege::Anonymous,
             Some(subject) if subject.name == "root" => Privilege::Admin,
             _ => Privilege::Authenticated,
         }
     }
 
-    fn privilege_of_user(&self, caller: &Caller) -> Privilege {
+    fn user_privilege(&self, caller: &Caller) -> Privilege {
         if caller.name().is_empty() {
             return Privilege::Anonymous;
         }
@@ -296,11 +294,11 @@ impl Service {
         }
     }
 
-    /// A service for the connections of one node. `stopping` turns true when the server begins to stop.
+    /// Creates the service state of a node. `stopping` becomes true when shutdown begins.
     pub fn new(
         member: MemberHandle,
-        web: Web,
-        login: Login,
+        http: HttpHandler,
+        authenticator: Authenticator,
         options: Options,
         stopping: Receiver<bool>,
     ) -> Arc<Self> {
@@ -314,28 +312,26 @@ impl Service {
             methods,
             options,
             stopping,
-            hashes: Offload::new(HASHES),
-            long_reads: Arc::new(Offload::new(LONG_READS)),
+            hashes: Offload::new(MAX_CONCURRENT_HASHES),
+            large_reads: Arc::new(Offload::new(MAX_CONCURRENT_LARGE_READS)),
             queue_scans: Arc::new(Offload::new(1)),
-            list_memory: Arc::new(ListMemory::new(LIST_MEMORY_KIB)),
-            defragments: Defragments::default(),
-            snapshots: Arc::new(Semaphore::new(SNAPSHOTS)),
-            cuts: Cuts::default(),
-            login,
-            web,
+            range_memory: Arc::new(MemoryBudget::new(RANGE_MEMORY_KIB)),
+            defragmenter: Defragmenter::default(),
+            snapshots: Arc::new(Semaphore::new(MAX_CONCURRENT_SNAPSHOTS)),
+            leader_loss: LeaderLossNotifier::default(),
+            authenticator,
+            http,
         })
     }
 
-    /// Ends streams that asked for a leader when there has been none for long. Runs as long as there is the service.
-    pub fn look_after_leader(
+    pub fn monitor_leader(
         self: &Arc<Self>,
         election_timeout: Duration,
     ) -> impl Future<Output = ()> + use<> {
-        ending::look_after_leader(Arc::downgrade(self), election_timeout)
+        ending::monitor_leader(Arc::downgrade(self), election_timeout)
     }
 
-    /// Answers a gRPC call, whose frames come from the wire or from the JSON gateway.
-    pub(crate) async fn grpc(&self, peer: &Peer, request: Request<Frames>) -> Response<Body> {
+    pub(crate) async fn grpc(&self, peer: &Peer, request: Request<GrpcBody>) -> Response<Body> {
         if request.method() != HttpMethod::POST {
             let mut response = Response::new(Body::Empty);
             *response.status_mut() = http::StatusCode::METHOD_NOT_ALLOWED;
@@ -343,13 +339,13 @@ impl Service {
         }
         let path = request.uri().path();
         let rpc = Rpc::find(path);
-        if self.node.is_learner() && !rpc.is_some_and(|rpc| LEARNERS.contains(&rpc)) {
-            return codec::refuse(&error::NOT_FOR_LEARNER);
+        if self.node.is_learner() && !rpc.is_some_and(|rpc| LEARNER_RPCS.contains(&rpc)) {
+            return codec::error_response(&error::NOT_SUPPORTED_FOR_LEARNER);
         }
         let Some(rpc) = rpc else {
-            return codec::refuse(&error::unknown_method(path));
+            return codec::error_response(&error::unknown_method(path));
         };
-        // Rare calls and large futures are boxed: the task of every stream is as large as the largest arm.
+        // Rare calls and large futures are boxed, because every stream's task is as large as the largest arm.
         macro_rules! boxed {
             ($handler:expr) => {
                 Box::pin(self.unary(rpc, peer, request, $handler)).await
@@ -416,115 +412,115 @@ impl Service {
         }
     }
 
-    /// The counters of an RPC.
-    fn counters(&self, rpc: Rpc) -> &GrpcMethod {
+    /// Returns the metrics of an RPC.
+    fn method_metrics(&self, rpc: Rpc) -> &MethodMetrics {
         &self.methods[rpc as usize]
     }
 
-    /// Reads the one message of a call, passes it to the handler, and counts the call.
+    /// Serves a call with a single request message: reads it, runs `handler`, and records the call.
     async fn unary<M, H>(
         &self,
         rpc: Rpc,
         peer: &Peer,
-        request: Request<Frames>,
+        request: Request<GrpcBody>,
         handler: H,
     ) -> Response<Body>
     where
         M: Message + Default,
-        H: AsyncFnOnce(&Self, &Context, M) -> Result<Outcome, Status>,
+        H: AsyncFnOnce(&Self, &Context, M) -> Result<Reply, Status>,
     {
-        let method = self.counters(rpc);
+        let method = self.method_metrics(rpc);
         let mut call = method.begin();
         let decode =
             |(context, encoded)| Ok((context, M::decode(encoded).map_err(|_| error::MALFORMED)?));
-        let outcome = match self.open(rpc, peer, request).await.and_then(decode) {
+        let reply = match self.read_request(rpc, peer, request).await.and_then(decode) {
             Ok((context, message)) => {
-                let outcome = match self.admit(rpc, &context).await {
+                let reply = match self.authorize(rpc, &context).await {
                     Ok(()) => handler(self, &context, message).await,
                     Err(status) => Err(status),
                 };
-                match outcome {
-                    // The client's own deadline has another code than the server's.
+                match reply {
+                    // The client's deadline has a different code than the server's timeout.
                     Err(status) if status == error::TIMEOUT && context.is_client_deadline => {
                         Err(error::DEADLINE_EXCEEDED)
                     }
-                    outcome => outcome,
+                    reply => reply,
                 }
             }
             Err(status) => Err(status),
         };
-        let sent = outcome.as_ref().map_or(0, Outcome::sent);
-        match outcome {
-            Ok(Outcome::Message(body)) => {
-                call.ended(Code::Ok);
+        let sent = reply.as_ref().map_or(0, Reply::encoded_len);
+        match reply {
+            Ok(Reply::Message(body)) => {
+                call.finish(Code::Ok);
                 method.sent(sent);
                 codec::respond(body)
             }
-            Ok(Outcome::Pieces(pieces)) => codec::respond_in_pieces(pieces, call.into_owned()),
+            Ok(Reply::Stream(chunks)) => codec::streaming_response(chunks, call.into_owned()),
             Err(status) => {
-                call.ended(status.code());
-                codec::refuse(&status)
+                call.finish(status.code());
+                codec::error_response(&status)
             }
         }
     }
 
-    /// Everything before the handler: metadata, then the encoded message.
-    async fn open(
+    /// Reads the metadata and the encoded request, and builds the handler's context.
+    async fn read_request(
         &self,
         rpc: Rpc,
         peer: &Peer,
-        request: Request<Frames>,
+        request: Request<GrpcBody>,
     ) -> Result<(Context, Bytes), Status> {
         let (client_timeout, token) = self.metadata(request.headers())?;
         let caller = self.caller(rpc, peer, token).await;
-        let own_timeout = self.member.config.request_timeout;
-        let timeout = client_timeout.map_or(own_timeout, |timeout| timeout.min(own_timeout));
-        let limit = self.member.config.max_request_bytes + RECEIVE_SLACK;
-        // The message nearly always comes together with its headers. Only if not, the wait needs a timer.
-        let encoded = promptly(codec::read(request.into_body(), limit), timeout).await??;
+        let server_timeout = self.member.config.request_timeout;
+        let timeout = client_timeout.map_or(server_timeout, |timeout| timeout.min(server_timeout));
+        let limit = self.member.config.max_request_bytes + GRPC_OVERHEAD_BYTES;
+        // The message almost always arrives with the headers, in which case no timer is needed.
+        let encoded = lazy_timeout(codec::read(request.into_body(), limit), timeout).await??;
         let received = encoded.len();
-        self.counters(rpc).received(received);
+        self.method_metrics(rpc).received(received);
         let context = Context {
-            guard: self.guard_of(peer, &caller),
+            guard: self.guard_for(peer, &caller),
             call: Call::of(caller, timeout),
             received,
             started: Instant::now(),
             peer: peer.address,
-            is_client_deadline: client_timeout.is_some_and(|timeout| timeout < own_timeout),
+            is_client_deadline: client_timeout.is_some_and(|timeout| timeout < server_timeout),
             client_timeout,
         };
         Ok((context, encoded))
     }
 
-    /// Finds out in whose name a call is made.
+    /// Authenticates the caller.
     async fn caller(&self, rpc: Rpc, peer: &Peer, token: Option<&HeaderValue>) -> Caller {
-        if rpc.rule() == Rule::Anybody {
+        if rpc.rule() == AuthRule::Public {
             return Caller::Nobody;
         }
-        if let Some(caller) = self.login.caller(&self.node, peer, token) {
+        if let Some(caller) = self.authenticator.caller(&self.node, peer, token) {
             return caller;
         }
-        // Another member may have given out the token a moment ago.
+        // Another member may have issued the token just now.
         if self.node.reader().view().auth.is_enabled() {
             let call = Call::new(self.member.config.request_timeout);
             let _ = Box::pin(self.node.read_barrier(&call)).await;
         }
-        let caller = self.login.caller(&self.node, peer, token);
+        let caller = self.authenticator.caller(&self.node, peer, token);
         caller.unwrap_or(Caller::Stranger)
     }
 
-    /// Refuses callers who may not use an RPC at all.
-    async fn admit(&self, rpc: Rpc, context: &Context) -> Result<(), Status> {
-        let asked = match rpc.rule() {
-            Rule::User => Access::Authenticated,
-            Rule::Root => Access::Root,
-            Rule::Anybody | Rule::Request => return Ok(()),
+    /// Enforces the RPC's authorization rule.
+    async fn authorize(&self, rpc: Rpc, context: &Context) -> Result<(), Status> {
+        let access = match rpc.rule() {
+            AuthRule::User => Access::Authenticated,
+            AuthRule::Root => Access::Root,
+            AuthRule::Public | AuthRule::Request => return Ok(()),
         };
-        self.node.permit(&context.call, asked).await?;
-        context.guard.call(rpc)
+        self.node.permit(&context.call, access).await?;
+        context.guard.check_call(rpc)
     }
 
-    /// Checks the metadata of a request. Returns the client's timeout, if there is one, and what it shows of itself.
+    /// Validates the request metadata. Returns the client's timeout and token, if present.
     fn metadata<'a>(
         &self,
         headers: &'a HeaderMap,
@@ -547,60 +543,59 @@ impl Service {
         Ok((timeout, token.or(authorization)))
     }
 
-    /// Answers a request that is not gRPC.
     pub(crate) async fn http(&self, peer: &Peer, request: Request<Arriving>) -> Response<Body> {
-        Box::pin(self.web.respond(self, peer, request)).await
+        Box::pin(self.http.respond(self, peer, request)).await
     }
 
-    /// Answers a call with many messages in both directions, until the client's deadline. `open` makes the pieces of the
-    /// answer from the body of the request.
+    /// Serves a bidirectional streaming call until the client's deadline. `open` creates the response stream from the
+    /// request body.
     async fn stream<S>(
         &self,
         rpc: Rpc,
         peer: &Peer,
-        request: Request<Frames>,
-        open: impl FnOnce(&Self, Frames, Caller) -> Result<S, Status>,
+        request: Request<GrpcBody>,
+        open: impl FnOnce(&Self, GrpcBody, Caller) -> Result<S, Status>,
     ) -> Response<Body>
     where
         S: Stream<Item = Result<Bytes, Status>> + Send + Unpin + 'static,
     {
-        let mut call = self.counters(rpc).begin();
-        let needs_leader = asks_for_leader(request.headers());
+        let mut call = self.method_metrics(rpc).begin();
+        let require_leader = requires_leader(request.headers());
         let opened = match self.metadata(request.headers()) {
             Ok((timeout, token)) => {
                 let caller = self.caller(rpc, peer, token).await;
-                open(self, request.into_body(), caller).map(|pieces| (timeout, pieces))
+                open(self, request.into_body(), caller).map(|chunks| (timeout, chunks))
             }
             Err(status) => Err(status),
         };
-        let (timeout, pieces) = match opened {
+        let (timeout, chunks) = match opened {
             Ok(opened) => opened,
             Err(status) => {
-                call.ended(status.code());
-                return codec::refuse(&status);
+                call.finish(status.code());
+                return codec::error_response(&status);
             }
         };
         let call = call.into_owned();
-        if timeout.is_some() || needs_leader {
-            let ending = Ending::new(pieces, timeout, &self.cuts, needs_leader);
-            codec::respond_in_pieces(ending, call)
+        if timeout.is_some() || require_leader {
+            let cancellable = Cancellable::new(chunks, timeout, &self.leader_loss, require_leader);
+            codec::streaming_response(cancellable, call)
         } else {
-            codec::respond_in_pieces(pieces, call)
+            codec::streaming_response(chunks, call)
         }
     }
 
     fn watch(
         &self,
-        inbound: Frames,
+        inbound: GrpcBody,
         peer: &Peer,
         caller: Caller,
-    ) -> Result<watch::Call<Frames>, Status> {
+    ) -> Result<watch::Call<GrpcBody>, Status> {
         let hub = self.node.hub();
         if hub.is_full() {
             return Err(error::TOO_MANY_STREAMS);
         }
-        let method = self.counters(Rpc::Watch).clone();
-        let guard = self.guard_of(peer, &caller);
+        let method = self.method_metrics(Rpc::Watch).clone();
+        let guard = self.guard_for(peer, &caller);
         Ok(watch::Call::new(inbound, hub, caller, method).guarded(guard))
     }
 }
@@ -608,22 +603,22 @@ impl Service {
 impl Serve for Service {
     async fn respond(&self, peer: &Peer, request: Request<Arriving>) -> Response<Body> {
         if is_grpc(&request) {
-            self.grpc(peer, request.map(Frames::Wire)).await
+            self.grpc(peer, request.map(GrpcBody::Grpc)).await
         } else {
             self.http(peer, request).await
         }
     }
 }
 
-/// Whether a client wants its call to fail when this member has no leader.
-fn asks_for_leader(headers: &HeaderMap) -> bool {
+/// Returns whether the client wants the call to fail when this member has no leader.
+fn requires_leader(headers: &HeaderMap) -> bool {
     headers
         .get_all(HAS_LEADER)
         .iter()
         .any(|value| value == "true")
 }
 
-/// Whether a request is gRPC: it uses HTTP/2 and has gRPC's content type, which may go on after `+` or `;`.
+/// Returns whether a request is gRPC: HTTP/2 with gRPC's content type, which may have a `+` or `;` suffix.
 fn is_grpc(request: &Request<Arriving>) -> bool {
     request.version() == Version::HTTP_2
         && request
@@ -632,8 +627,8 @@ fn is_grpc(request: &Request<Arriving>) -> bool {
             .is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }
 
-/// Polls once before it arms a timer.
-pub(crate) async fn promptly<F: Future>(future: F, limit: Duration) -> Result<F::Output, Status> {
+/// Like `tokio::time::timeout`, but only creates the timer if the first poll is pending.
+pub(crate) async fn lazy_timeout<F: Future>(future: F, limit: Duration) -> Result<F::Output, Status> {
     let mut future = pin!(future);
     let first = std::future::poll_fn(|context| Poll::Ready(future.as_mut().poll(context))).await;
     match first {
@@ -644,9 +639,9 @@ pub(crate) async fn promptly<F: Future>(future: F, limit: Duration) -> Result<F:
     }
 }
 
-/// Reads a `grpc-timeout`: up to eight digits and a unit. Anything else counts as none.
-pub fn parse_timeout(text: &str) -> Option<Duration> {
-    let (unit, digits) = text.as_bytes().split_last()?;
+/// Parses a `grpc-timeout` header: up to eight digits and a unit. Returns `None` for anything else.
+pub fn parse_timeout(header: &str) -> Option<Duration> {
+    let (unit, digits) = header.as_bytes().split_last()?;
     if digits.is_empty() || digits.len() > 8 || !digits.iter().all(u8::is_ascii_digit) {
         return None;
     }
@@ -669,7 +664,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn timeouts_of_all_units_are_read() {
+    fn timeouts_are_parsed_in_all_units() {
         let table = [
             ("1H", Some(Duration::from_secs(3600))),
             ("2M", Some(Duration::from_secs(120))),
@@ -690,9 +685,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_call_that_takes_too_long_gets_a_deadline_error() {
-        assert_eq!(promptly(async { 1 }, Duration::ZERO).await, Ok(1));
-        let never = promptly(std::future::pending::<()>(), Duration::from_millis(1));
+    async fn lazy_timeout_fails_with_deadline_exceeded() {
+        assert_eq!(lazy_timeout(async { 1 }, Duration::ZERO).await, Ok(1));
+        let never = lazy_timeout(std::future::pending::<()>(), Duration::from_millis(1));
         assert_eq!(never.await, Err(error::DEADLINE_EXCEEDED));
     }
 }

@@ -1,7 +1,7 @@
-//! `RangeStream`: a range in pieces, read from one view page by page.
+//! `RangeStream`: reads a range from one view, and sends it page by page.
 //!
-//! At most one page is in memory. Header, `more` and `count` come with the last page, so that all pieces together make
-//! the answer of the unary call.
+//! At most one page is in memory. The header, `more` and `count` are sent with the last page, so that merging all
+//! messages yields the response of the unary call.
 
 use std::sync::Arc;
 
@@ -13,69 +13,70 @@ use holdfast_proto::etcd::etcdserverpb::RangeRequest;
 use holdfast_state::{Reader, Record, RequestError, StoreError, View};
 use holdfast_store::raft::node::Node;
 
-use super::codec::{List, Pieces, RangeFrame};
+use super::codec::{RangeEncoder, ResponseStream, RangeSummary};
 use super::error::{self, Status};
-use super::kv::{SHORT_READ, fault};
+use super::kv::{MAX_INLINE_READ_COST, store_failure};
 use super::{Context, Rpc, Service};
-use crate::metrics::GrpcMethod;
+use crate::metrics::MethodMetrics;
 
-/// The most keys of a page. It matters if the values are very short.
-const MAX_PAGE: usize = 10_000;
+/// The maximum number of keys per page, which matters if the values are very small.
+const MAX_PAGE_KEYS: usize = 10_000;
 
-/// About how many bytes one message carries, unless a single key is larger. It is the longest request that etcd takes.
+/// The approximate size of a message, unless a single record is larger. Equal to etcd's maximum request size.
 const PAGE_BYTES: u64 = 1536 * 1024;
 
-/// What is left of one answer.
+/// The unsent part of a response.
 pub(super) struct RangeStream {
     node: Node,
-    method: GrpcMethod,
+    method: MethodMetrics,
     offload: Arc<Offload>,
-    frame: RangeFrame,
-    /// None when all are read.
+    summary: RangeSummary,
+    /// `None` once all pages are read.
     pages: Option<Pages>,
-    /// The message that is going out.
-    message: Option<List>,
+    /// The message being sent.
+    message: Option<RangeEncoder>,
 }
 
 impl RangeStream {
-    /// Counts the range first, so that a refusal can still be the whole answer. If that is too much work for the shard,
-    /// it waits for a place on another thread, but no longer than the request may take.
+    /// Starts the stream. The range is counted first, so that an error can still be the only response. If counting is
+    /// too expensive for the shard, it is offloaded, waiting at most until the request times out.
     pub(super) async fn start(
         service: &Service,
         context: &Context,
         view: Arc<View>,
         request: RangeRequest,
     ) -> Result<Self, Status> {
-        let (node, offload) = (service.node.clone(), service.long_reads.clone());
+        let (node, offload) = (service.node.clone(), service.large_reads.clone());
         let header = Some(node.header(view.revision));
         let reader = node.reader().clone();
-        // A view that is held for the pages of a list is read like the newest one.
+        // A view retained for a paginated list is read like the latest one.
         let view = reader
             .retained_view(&view, request.revision)
             .unwrap_or(view);
-        let here = Pages::new(&reader, view.clone(), request.clone(), SHORT_READ, &|| true);
-        let mut pages = match answered(&node, here)? {
+        let inline = Pages::new(&reader, view.clone(), request.clone(), MAX_INLINE_READ_COST, &|| true);
+        let mut pages = match into_status(&node, inline)? {
             Some(pages) => pages,
             None => {
                 let count = move |wanted: &Wanted| {
                     Pages::new(&reader, view, request, u64::MAX, &|| wanted.holds())
                 };
-                let counted = offload.run(Some(context.left()), count).await?;
-                answered(&node, counted)?.ok_or(error::CANCELED)?
+                let counted = offload.run(Some(context.remaining()), count).await?;
+                into_status(&node, counted)?.ok_or(error::CANCELED)?
             }
         };
-        let frame = RangeFrame {
+        let summary = RangeSummary {
             header,
             more: pages.has_more,
             count: pages.count,
         };
-        // Many ranges have one page, so try to read it at once. If that takes long, it is read like the others.
-        let first = answered(&node, pages.read(node.reader(), SHORT_READ, &|| true))?;
+        // Many ranges fit in one page, so try to read it inline. If that is too expensive, it is offloaded like the
+        // rest.
+        let first = into_status(&node, pages.read(node.reader(), MAX_INLINE_READ_COST, &|| true))?;
         let mut stream = Self {
             node,
-            method: service.counters(Rpc::RangeStream).clone(),
+            method: service.method_metrics(Rpc::RangeStream).clone(),
             offload,
-            frame,
+            summary,
             pages: None,
             message: None,
         };
@@ -86,21 +87,21 @@ impl RangeStream {
         Ok(stream)
     }
 
-    /// Whether all of it was read, so that no view is held for it any more.
-    pub(super) fn is_read(&self) -> bool {
+    /// Returns whether all pages have been read, so that the view is released.
+    pub(super) fn is_fully_read(&self) -> bool {
         self.pages.is_none()
     }
 
-    /// The pieces of all messages.
-    pub(super) fn pieces(self) -> Pieces {
+    /// Converts the response to a stream of chunks.
+    pub(super) fn into_stream(self) -> ResponseStream {
         Box::pin(stream::try_unfold(self, Self::next))
     }
 
-    /// The next piece; none once all are out.
+    /// Returns the next chunk, or `None` at the end.
     async fn next(mut self) -> Result<Option<(Bytes, Self)>, Status> {
         loop {
-            if let Some(piece) = self.message.as_mut().and_then(List::next_chunk) {
-                return Ok(Some((piece, self)));
+            if let Some(chunk) = self.message.as_mut().and_then(RangeEncoder::next_chunk) {
+                return Ok(Some((chunk, self)));
             }
             let Some(mut pages) = self.pages.take() else {
                 return Ok(None);
@@ -111,18 +112,18 @@ impl RangeStream {
                 (pages, records)
             });
             let (pages, records) = read.await?;
-            let records = answered(&self.node, records)?.ok_or(error::CANCELED)?;
+            let records = into_status(&self.node, records)?.ok_or(error::CANCELED)?;
             self.send(pages, records)?;
         }
     }
 
-    /// Lays out the message of a page.
+    /// Prepares the message for a page.
     fn send(&mut self, pages: Pages, records: Vec<Record>) -> Result<(), Status> {
-        let message = if pages.left == 0 {
-            List::new(&self.frame, records, true)?
+        let message = if pages.remaining == 0 {
+            RangeEncoder::new(&self.summary, records, true)?
         } else {
             self.pages = Some(pages);
-            List::new(&RangeFrame::default(), records, true)?
+            RangeEncoder::new(&RangeSummary::default(), records, true)?
         };
         self.method.sent(message.remaining());
         self.message = Some(message);
@@ -130,54 +131,54 @@ impl RangeStream {
     }
 }
 
-/// Turns the result of a read into an answer for the client. None: the read was given up.
-fn answered<T>(node: &Node, read: Read<T>) -> Result<Option<T>, Status> {
-    read.map_err(|error| fault(node, &error))?
-        .map_err(|refusal| Status::from(&refusal))
+/// Converts the errors of a read to a status.
+fn into_status<T>(node: &Node, read: ReadResult<T>) -> Result<Option<T>, Status> {
+    read.map_err(|error| store_failure(node, &error))?
+        .map_err(|rejection| Status::from(&rejection))
 }
 
-/// The result of a read; none if it was given up.
-type Read<T> = Result<Result<Option<T>, RequestError>, StoreError>;
+/// The result of a read, with `None` if it was aborted.
+type ReadResult<T> = Result<Result<Option<T>, RequestError>, StoreError>;
 
-/// A range of one view, cut into pages of bounded size.
+/// A range of one view, split into pages of bounded size.
 struct Pages {
     view: Arc<View>,
-    /// Holds a past revision, so that a compaction does not remove what later pages need.
+    /// Pins a past revision, so that a compaction does not remove what later pages need.
     pin: Option<holdfast_state::Pin>,
-    /// The rest of the range: its key moves forward with each page.
+    /// The rest of the range. Its start key advances with each page.
     request: RangeRequest,
-    /// Keys in the range.
+    /// The number of keys in the range.
     count: i64,
-    /// Whether the limit leaves keys out.
+    /// Whether the limit truncates the result.
     has_more: bool,
-    /// Keys yet to be read.
-    left: usize,
+    /// The number of keys not yet read.
+    remaining: usize,
 }
 
 impl Pages {
-    /// Counts the range, or gives up if that is more than `work`, in the units of [`Reader::range_within`].
+    /// Counts the range. Aborts if the cost exceeds `max_cost`, in the units of [`Reader::range_within`].
     fn new(
         reader: &Reader,
         view: Arc<View>,
         request: RangeRequest,
-        work: u64,
-        goes_on: &dyn Fn() -> bool,
-    ) -> Read<Self> {
+        max_cost: u64,
+        should_continue: &dyn Fn() -> bool,
+    ) -> ReadResult<Self> {
         let is_past = request.revision > 0 && request.revision < view.revision;
         let pin = match is_past.then(|| reader.pin(request.revision)).transpose() {
             Ok(pin) => pin,
-            Err(refusal) => return Ok(Err(refusal)),
+            Err(rejection) => return Ok(Err(rejection)),
         };
-        let whole = RangeRequest {
+        let count_request = RangeRequest {
             count_only: true,
             ..request.clone()
         };
-        let count = match reader.range_within(&view, &whole, work, goes_on)? {
-            Ok(Some(answer)) => answer.count,
+        let count = match reader.range_within(&view, &count_request, max_cost, should_continue)? {
+            Ok(Some(output)) => output.count,
             Ok(None) => return Ok(Ok(None)),
-            Err(refusal) => return Ok(Err(refusal)),
+            Err(rejection) => return Ok(Err(rejection)),
         };
-        let wanted = if request.count_only {
+        let to_read = if request.count_only {
             0
         } else if request.limit > 0 {
             count.min(request.limit)
@@ -185,39 +186,39 @@ impl Pages {
             count
         };
         Ok(Ok(Some(Self {
-            has_more: !request.count_only && wanted < count,
+            has_more: !request.count_only && to_read < count,
             count,
-            left: usize::try_from(wanted).unwrap_or(0),
+            remaining: usize::try_from(to_read).unwrap_or(0),
             view,
             pin,
             request,
         })))
     }
 
-    /// Reads the next page, with at least one key if any is left. Gives up if that is more than `work`.
+    /// Reads the next page, with at least one key if any remain. Aborts if the cost exceeds `max_cost`.
     fn read(
         &mut self,
         reader: &Reader,
-        work: u64,
-        goes_on: &dyn Fn() -> bool,
-    ) -> Read<Vec<Record>> {
-        if self.left == 0 {
+        max_cost: u64,
+        should_continue: &dyn Fn() -> bool,
+    ) -> ReadResult<Vec<Record>> {
+        if self.remaining == 0 {
             return Ok(Ok(Some(Vec::new())));
         }
-        self.request.limit = i64::try_from(self.left.min(MAX_PAGE)).unwrap_or(i64::MAX);
+        self.request.limit = i64::try_from(self.remaining.min(MAX_PAGE_KEYS)).unwrap_or(i64::MAX);
         let (view, pin, request) = (&self.view, self.pin.as_ref(), &self.request);
-        let records = match reader.page(view, pin, request, PAGE_BYTES, work, goes_on)? {
+        let records = match reader.page(view, pin, request, PAGE_BYTES, max_cost, should_continue)? {
             Ok(Some(records)) => records,
             other => return Ok(other),
         };
         let Some(last) = records.last() else {
-            // There were more when they were counted: a compaction has taken them since.
+            // More keys were counted, so a compaction has removed them since.
             return Ok(Err(RequestError::Compacted {
                 requested: self.view.revision,
                 compacted: reader.view().compact_revision,
             }));
         };
-        self.left = self.left.saturating_sub(records.len());
+        self.remaining = self.remaining.saturating_sub(records.len());
         // The next possible key is the last one with a zero byte after it.
         let mut next = BytesMut::with_capacity(last.key().len() + 1);
         next.put_slice(last.key());
@@ -238,7 +239,7 @@ mod tests {
 
     use super::*;
 
-    /// A store with these values under keys that count up.
+    /// Creates a store with sequential keys and values of the given lengths.
     fn machine(values: impl IntoIterator<Item = usize>) -> StateMachine {
         let engine = Arc::new(MemoryEngine::new());
         let mut machine = StateMachine::open(engine, holdfast_state::Options::default()).unwrap();
@@ -280,11 +281,11 @@ mod tests {
         }
     }
 
-    /// All pages of a range. Checks that together they are what one read finds.
+    /// Reads all pages of a range, and asserts that together they equal a single read.
     fn pages(machine: &StateMachine, request: &RangeRequest) -> Vec<Vec<Record>> {
         let reader = machine.reader();
         let view = reader.view();
-        let mut pages = whole(Pages::new(
+        let mut pages = unwrap_read(Pages::new(
             &reader,
             view.clone(),
             request.clone(),
@@ -297,7 +298,7 @@ mod tests {
             (expected.count, expected.more)
         );
         let mut read = Vec::new();
-        while pages.left > 0 {
+        while pages.remaining > 0 {
             read.push(next(&mut pages, &reader));
         }
         assert!(
@@ -307,13 +308,13 @@ mod tests {
         read
     }
 
-    /// The result of a read that was neither refused nor given up.
-    fn whole<T>(read: Read<T>) -> T {
+    /// Unwraps a read that was neither rejected nor aborted.
+    fn unwrap_read<T>(read: ReadResult<T>) -> T {
         read.unwrap().unwrap().unwrap()
     }
 
     fn next(pages: &mut Pages, reader: &Reader) -> Vec<Record> {
-        whole(pages.read(reader, u64::MAX, &|| true))
+        unwrap_read(pages.read(reader, u64::MAX, &|| true))
     }
 
     fn bytes(page: &[Record]) -> u64 {
@@ -342,9 +343,9 @@ mod tests {
 
     #[test]
     fn pages_of_short_values_are_bounded_by_keys_and_the_limit() {
-        let machine = machine(std::iter::repeat_n(0, MAX_PAGE + 500));
+        let machine = machine(std::iter::repeat_n(0, MAX_PAGE_KEYS + 500));
         let lengths: Vec<_> = pages(&machine, &all()).iter().map(Vec::len).collect();
-        assert_eq!(lengths, [MAX_PAGE, 500]);
+        assert_eq!(lengths, [MAX_PAGE_KEYS, 500]);
         for limit in [1, 9, 10, 11, 700, 10_500, 10_501] {
             pages(&machine, &RangeRequest { limit, ..all() });
         }
@@ -375,7 +376,7 @@ mod tests {
             let (view, request) = (reader.view(), request.clone());
             Pages::new(&reader, view, request, u64::MAX, &|| true)
         };
-        let mut pages = whole(begin());
+        let mut pages = unwrap_read(begin());
         let mut read = next(&mut pages, &reader);
         apply(
             &mut machine,
@@ -385,11 +386,11 @@ mod tests {
             })],
         );
         reader.engine().flush().unwrap();
-        let mut sweep = holdfast_state::GarbageCollector::new(reader.clone());
-        assert_eq!(sweep.raise_horizon().unwrap(), past);
-        while !sweep.step(1000).unwrap().is_done {}
+        let mut collector = holdfast_state::GarbageCollector::new(reader.clone());
+        assert_eq!(collector.raise_horizon().unwrap(), past);
+        while !collector.step(1000).unwrap().is_done {}
         reader.engine().compact_all().unwrap();
-        while pages.left > 0 {
+        while pages.remaining > 0 {
             read.extend(next(&mut pages, &reader));
         }
         assert_eq!(read.len(), 9);
@@ -398,7 +399,7 @@ mod tests {
             Err(RequestError::Compacted { .. })
         ));
         drop(pages);
-        assert_eq!(sweep.raise_horizon().unwrap(), past + 1);
+        assert_eq!(collector.raise_horizon().unwrap(), past + 1);
     }
 
     #[test]

@@ -1,33 +1,33 @@
-//! Every RPC of etcd, in one table. The dispatch, the counters and the JSON gateway are made from it.
+//! The table of all etcd RPCs, from which dispatch, metrics and the JSON gateway's routes are derived.
 //!
-//! An RPC without an arm in the dispatch (`Service::grpc`), or without a rule, does not compile.
+//! An RPC without an authorization rule, or without an arm in `dispatch`, does not compile.
 
-/// Who may call an RPC once users must log in.
+/// Who may call an RPC when authentication is enabled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Rule {
-    /// Everybody, also without a login.
-    Anybody,
-    /// Every user.
+pub enum AuthRule {
+    /// Any client, authenticated or not.
+    Public,
+    /// Any authenticated user.
     User,
     /// Users with the role `root`.
     Root,
-    /// That depends on the request, so the handler asks: [`holdfast_store::raft::node::Node::permit`] and the like.
+    /// Depends on the request, so the handler authorizes it.
     Request,
 }
 
 macro_rules! rpcs {
     ($( $rpc:ident $kind:ident $rule:ident $path:literal $( $gateway_path:literal )*; )*) => {
-        /// An RPC of etcd.
+        /// An RPC of etcd's API.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Rpc {
             $( #[doc = concat!("`", $path, "`")] $rpc, )*
         }
 
         impl Rpc {
-            /// All of them, in the order of their numbers.
+            /// All RPCs, ordered by discriminant.
             pub const ALL: &'static [Self] = &[ $( Self::$rpc, )* ];
 
-            /// The RPC that a request names by its path.
+            /// Returns the RPC with the given request path.
             pub fn find(path: &str) -> Option<Self> {
                 match path {
                     $( $path => Some(Self::$rpc), )*
@@ -35,28 +35,28 @@ macro_rules! rpcs {
                 }
             }
 
-            /// Its path.
+            /// The request path.
             pub fn path(self) -> &'static str {
                 match self {
                     $( Self::$rpc => $path, )*
                 }
             }
 
-            /// Who sends one message, and who sends many. The counters carry this as a label.
+            /// The value of the `grpc_type` metric label: unary, server streaming or bidirectional.
             pub fn kind(self) -> &'static str {
                 match self {
                     $( Self::$rpc => stringify!($kind), )*
                 }
             }
 
-            /// Who may call it.
-            pub fn rule(self) -> Rule {
+            /// The authorization rule.
+            pub fn rule(self) -> AuthRule {
                 match self {
-                    $( Self::$rpc => Rule::$rule, )*
+                    $( Self::$rpc => AuthRule::$rule, )*
                 }
             }
 
-            /// Its paths below `/v3/` of the JSON gateway.
+            /// The JSON gateway paths, relative to `/v3/`.
             pub fn gateway_paths(self) -> &'static [&'static str] {
                 match self {
                     $( Self::$rpc => &[ $( $gateway_path, )* ], )*
@@ -67,15 +67,15 @@ macro_rules! rpcs {
 }
 
 impl Rpc {
-    /// The full name of its service, and its own: `etcdserverpb.KV` and `Put`.
+    /// The full service name and the method name, such as `etcdserverpb.KV` and `Put`.
     pub fn names(self) -> (&'static str, &'static str) {
         let names = self.path().trim_start_matches('/').split_once('/');
         names.unwrap_or_default()
     }
 }
 
-// Name, kind, rule, path, and paths of the JSON gateway; whatever else must be known of every RPC is another column.
-// A request's path is compared in this order, so what is called most comes first.
+// Columns: name, type, authorization rule, path, and JSON gateway paths. Request paths are compared in this order, so
+// the most frequent RPCs come first.
 rpcs! {
     Range                unary         Request "/etcdserverpb.KV/Range"                     "kv/range";
     Put                  unary         Request "/etcdserverpb.KV/Put"                       "kv/put";
@@ -110,7 +110,7 @@ rpcs! {
     AuthEnable           unary         Root    "/etcdserverpb.Auth/AuthEnable"              "auth/enable";
     AuthDisable          unary         Root    "/etcdserverpb.Auth/AuthDisable"             "auth/disable";
     AuthStatus           unary         Request "/etcdserverpb.Auth/AuthStatus"              "auth/status";
-    Authenticate         unary         Anybody "/etcdserverpb.Auth/Authenticate"            "auth/authenticate";
+    Authenticate         unary         Public  "/etcdserverpb.Auth/Authenticate"            "auth/authenticate";
     UserAdd              unary         Root    "/etcdserverpb.Auth/UserAdd"                 "auth/user/add";
     UserGet              unary         Request "/etcdserverpb.Auth/UserGet"                 "auth/user/get";
     UserList             unary         Root    "/etcdserverpb.Auth/UserList"                "auth/user/list";
@@ -134,6 +134,6 @@ rpcs! {
     Resign               unary         Request "/v3electionpb.Election/Resign"              "election/resign";
     Observe              server_stream Request "/v3electionpb.Election/Observe"             "election/observe";
 
-    HealthCheck          unary         Anybody "/grpc.health.v1.Health/Check";
-    HealthWatch          server_stream Anybody "/grpc.health.v1.Health/Watch";
+    HealthCheck          unary         Public  "/grpc.health.v1.Health/Check";
+    HealthWatch          server_stream Public  "/grpc.health.v1.Health/Watch";
 }

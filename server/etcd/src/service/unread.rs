@@ -1,8 +1,8 @@
-//! Limits the memory of long answers, and gives up answers that their clients do not read: after a while, or soon if
-//! others wait for the memory.
+//! Limits the memory of large responses, and abandons responses that their clients stop reading.
 //!
-//! A connection asks a body for its next piece when its client has taken those before. It says nothing when a client
-//! stops reading, so each long answer has a timer. Short answers are ready when they begin, and need none.
+//! A connection polls a body for the next chunk once the client has consumed the previous ones. Nothing signals that a
+//! client has stopped reading, so each large response has a timer. Small responses are complete from the start, and
+//! need none.
 
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -18,23 +18,23 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep_until};
 
-use super::codec::Pieces;
+use super::codec::ResponseStream;
 use super::error::{self, Status};
 
-/// How long a client may read nothing of its answer while others wait for memory.
-const SOON: Duration = Duration::from_secs(3);
+/// The idle timeout that applies while other responses are waiting for memory.
+const CONTENDED_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How often to look whether another answer waits for memory.
-const LOOK: Duration = Duration::from_secs(1);
+/// How often to check whether another response is waiting for memory.
+const CONTENTION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What all long answers together may hold, in KiB.
-pub(super) struct ListMemory {
+/// The memory budget shared by all large responses, in KiB.
+pub(super) struct MemoryBudget {
     free: Arc<Semaphore>,
-    /// How many answers wait for memory.
+    /// The number of responses that are waiting for memory.
     waiting: AtomicUsize,
 }
 
-impl ListMemory {
+impl MemoryBudget {
     pub(super) fn new(kib: u32) -> Self {
         Self {
             free: Arc::new(Semaphore::new(kib as usize)),
@@ -42,131 +42,131 @@ impl ListMemory {
         }
     }
 
-    /// Waits for `kib` of memory, first come, first served, but no longer than `patience`.
-    pub(super) async fn take(
+    /// Reserves `kib` of memory, waiting in FIFO order for at most `timeout`.
+    pub(super) async fn acquire(
         &self,
         kib: u32,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<OwnedSemaphorePermit, Status> {
-        if let Some(taken) = self.try_take(kib) {
-            return Ok(taken);
+        if let Some(permit) = self.try_acquire(kib) {
+            return Ok(permit);
         }
-        let _waits = Waits::new(&self.waiting);
-        let taken = self.free.clone().acquire_many_owned(kib);
-        let taken = tokio::time::timeout(patience, taken).await;
+        let _waiter = WaiterGuard::new(&self.waiting);
+        let permit = self.free.clone().acquire_many_owned(kib);
+        let permit = tokio::time::timeout(timeout, permit).await;
         // The semaphore is never closed.
-        taken
+        permit
             .map_err(|_| error::TIMEOUT)?
             .map_err(|_| error::STOPPED)
     }
 
-    /// Takes `kib` of memory if that much is free.
-    pub(super) fn try_take(&self, kib: u32) -> Option<OwnedSemaphorePermit> {
+    /// Reserves `kib` of memory if it is available immediately.
+    pub(super) fn try_acquire(&self, kib: u32) -> Option<OwnedSemaphorePermit> {
         self.free.clone().try_acquire_many_owned(kib).ok()
     }
 
-    fn is_scarce(&self) -> bool {
+    fn is_contended(&self) -> bool {
         self.waiting.load(Ordering::Relaxed) > 0
     }
 }
 
-/// Counts as one that waits, for as long as it lives.
-struct Waits<'w>(&'w AtomicUsize);
+/// Counts as a waiter until dropped.
+struct WaiterGuard<'w>(&'w AtomicUsize);
 
-impl<'w> Waits<'w> {
+impl<'w> WaiterGuard<'w> {
     fn new(waiting: &'w AtomicUsize) -> Self {
         waiting.fetch_add(1, Ordering::Relaxed);
         Self(waiting)
     }
 }
 
-impl Drop for Waits<'_> {
+impl Drop for WaiterGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-/// Pieces of an answer that are dropped, with all that they hold, when their client reads nothing for too long. The
-/// client then gets an error instead of the rest.
-pub(super) struct Impatient {
+/// A response stream that is dropped, releasing its resources, if the client reads nothing for too long. The client
+/// then receives an error instead of the rest.
+pub(super) struct IdleTimeout {
     state: Arc<Mutex<State>>,
     timer: AbortHandle,
 }
 
 struct State {
-    /// None once they were given up.
-    pieces: Option<Pieces>,
-    /// Since when the client could take the next piece; none while the node is still making it.
-    waits_since: Option<Instant>,
+    /// `None` after the timeout.
+    chunks: Option<ResponseStream>,
+    /// When the last chunk was yielded. `None` while the node is still producing the next one.
+    idle_since: Option<Instant>,
 }
 
-impl Impatient {
-    /// Gives the client `patience` to ask for the next piece, and less while others wait for `memory`, if `pieces` hold
-    /// some. Call this where the connection of `peer` runs.
+impl IdleTimeout {
+    /// Gives the client `timeout` to poll for each chunk. If `chunks` holds a reservation from `memory`, the timeout is
+    /// shorter while that budget is contended. Must be called on the connection's runtime.
     pub(super) fn new(
-        pieces: Pieces,
-        patience: Duration,
-        memory: Option<Arc<ListMemory>>,
+        chunks: ResponseStream,
+        timeout: Duration,
+        memory: Option<Arc<MemoryBudget>>,
         peer: SocketAddr,
     ) -> Self {
         let state = Arc::new(Mutex::new(State {
-            pieces: Some(pieces),
-            waits_since: Some(Instant::now()),
+            chunks: Some(chunks),
+            idle_since: Some(Instant::now()),
         }));
-        let watching = watch(Arc::downgrade(&state), patience, memory, peer);
-        let timer = tokio::spawn(watching).abort_handle();
+        let timer = run_timer(Arc::downgrade(&state), timeout, memory, peer);
+        let timer = tokio::spawn(timer).abort_handle();
         Self { state, timer }
     }
 }
 
-impl Drop for Impatient {
+impl Drop for IdleTimeout {
     fn drop(&mut self) {
         self.timer.abort();
     }
 }
 
-/// Gives pieces up once they have waited for too long.
-async fn watch(
+/// Drops the stream once it has been idle for too long.
+async fn run_timer(
     state: Weak<Mutex<State>>,
-    patience: Duration,
-    memory: Option<Arc<ListMemory>>,
+    timeout: Duration,
+    memory: Option<Arc<MemoryBudget>>,
     peer: SocketAddr,
 ) {
-    let mut until = Instant::now() + patience;
+    let mut deadline = Instant::now() + timeout;
     loop {
-        let look = memory.as_ref().map_or(until, |_| Instant::now() + LOOK);
-        sleep_until(until.min(look)).await;
-        let is_scarce = memory.as_ref().is_some_and(|memory| memory.is_scarce());
+        let next_check = memory.as_ref().map_or(deadline, |_| Instant::now() + CONTENTION_CHECK_INTERVAL);
+        sleep_until(deadline.min(next_check)).await;
+        let is_contended = memory.as_ref().is_some_and(|memory| memory.is_contended());
         let Some(state) = state.upgrade() else {
             return;
         };
-        let given_up = {
+        let abandoned = {
             let mut state = state.lock();
             let now = Instant::now();
-            let since = state.waits_since.unwrap_or(now);
-            until = since + patience;
-            if now < until && !(is_scarce && now >= since + SOON) {
+            let since = state.idle_since.unwrap_or(now);
+            deadline = since + timeout;
+            if now < deadline && !(is_contended && now >= since + CONTENDED_IDLE_TIMEOUT) {
                 continue;
             }
-            state.pieces.take()
+            state.chunks.take()
         };
-        if given_up.is_some() {
-            tracing::info!(%peer, "a client stopped reading a long answer; the rest was dropped");
+        if abandoned.is_some() {
+            tracing::info!(%peer, "a client stopped reading a large response; the rest was dropped");
         }
         return;
     }
 }
 
-impl Stream for Impatient {
+impl Stream for IdleTimeout {
     type Item = Result<Bytes, Status>;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let mut state = self.state.lock();
-        let Some(pieces) = &mut state.pieces else {
-            return Poll::Ready(Some(Err(error::UNREAD)));
+        let Some(chunks) = &mut state.chunks else {
+            return Poll::Ready(Some(Err(error::RESPONSE_IDLE_TIMEOUT)));
         };
-        let polled = pieces.as_mut().poll_next(context);
-        state.waits_since = polled.is_ready().then(Instant::now);
+        let polled = chunks.as_mut().poll_next(context);
+        state.idle_since = polled.is_ready().then(Instant::now);
         polled
     }
 }
@@ -178,14 +178,14 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_millis(30);
+    const TIMEOUT: Duration = Duration::from_millis(30);
     const PEER: SocketAddr =
         SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 1);
 
-    /// Pieces without an end, or one that never comes.
+    /// A stream that is either always ready or always pending.
     struct Endless {
         is_ready: bool,
-        _holds: OwnedSemaphorePermit,
+        _permit: OwnedSemaphorePermit,
     }
 
     impl Stream for Endless {
@@ -193,59 +193,59 @@ mod tests {
 
         fn poll_next(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Self::Item>> {
             if self.is_ready {
-                Poll::Ready(Some(Ok(Bytes::from_static(b"piece"))))
+                Poll::Ready(Some(Ok(Bytes::from_static(b"chunk"))))
             } else {
                 Poll::Pending
             }
         }
     }
 
-    async fn holding(places: &Arc<Semaphore>, is_ready: bool) -> Impatient {
-        let pieces = Endless {
+    async fn stream_with_permit(permits: &Arc<Semaphore>, is_ready: bool) -> IdleTimeout {
+        let chunks = Endless {
             is_ready,
-            _holds: places.clone().acquire_owned().await.unwrap(),
+            _permit: permits.clone().acquire_owned().await.unwrap(),
         };
-        Impatient::new(Box::pin(pieces), PATIENCE, None, PEER)
+        IdleTimeout::new(Box::pin(chunks), TIMEOUT, None, PEER)
     }
 
     #[tokio::test]
-    async fn an_unread_answer_soon_frees_its_place_and_ends_with_an_error() {
-        let places = Arc::new(Semaphore::new(3));
-        let mut untouched = holding(&places, true).await;
-        let mut begun = holding(&places, true).await;
-        assert!(begun.next().await.unwrap().is_ok());
-        let gone = holding(&places, true).await;
-        drop(gone);
-        // None of them is asked for anything any more.
-        let all = tokio::time::timeout(Duration::from_secs(20), places.acquire_many(3));
-        drop(all.await.expect("their places come free").unwrap());
-        for pieces in [&mut untouched, &mut begun] {
-            let status = pieces.next().await.unwrap().unwrap_err();
+    async fn an_idle_response_releases_its_permit_and_fails() {
+        let permits = Arc::new(Semaphore::new(3));
+        let mut untouched = stream_with_permit(&permits, true).await;
+        let mut started = stream_with_permit(&permits, true).await;
+        assert!(started.next().await.unwrap().is_ok());
+        let dropped = stream_with_permit(&permits, true).await;
+        drop(dropped);
+        // None of the streams is polled from here on.
+        let all = tokio::time::timeout(Duration::from_secs(20), permits.acquire_many(3));
+        drop(all.await.expect("the permits should be released").unwrap());
+        for chunks in [&mut untouched, &mut started] {
+            let status = chunks.next().await.unwrap().unwrap_err();
             assert_eq!(status.code(), Code::Unavailable);
-            assert!(status.text().starts_with("holdfast: "), "{status:?}");
+            assert!(status.message().starts_with("holdfast: "), "{status:?}");
         }
     }
 
     #[tokio::test]
-    async fn an_unread_answer_frees_its_memory_sooner_if_others_wait() {
-        let memory = Arc::new(ListMemory::new(1));
-        let pieces = Endless {
+    async fn an_idle_response_releases_its_memory_sooner_under_contention() {
+        let memory = Arc::new(MemoryBudget::new(1));
+        let chunks = Endless {
             is_ready: true,
-            _holds: memory.take(1, PATIENCE).await.unwrap(),
+            _permit: memory.acquire(1, TIMEOUT).await.unwrap(),
         };
         let minute = Duration::from_secs(60);
-        let _unread = Impatient::new(Box::pin(pieces), minute, Some(memory.clone()), PEER);
-        let taken = memory.take(1, minute / 2).await;
-        assert!(taken.is_ok(), "it comes free before the minute is over");
-        assert!(!memory.is_scarce());
+        let _unread = IdleTimeout::new(Box::pin(chunks), minute, Some(memory.clone()), PEER);
+        let permit = memory.acquire(1, minute / 2).await;
+        assert!(permit.is_ok(), "the memory should be released before the idle timeout");
+        assert!(!memory.is_contended());
     }
 
     #[tokio::test]
-    async fn an_answer_that_is_still_being_prepared_keeps_its_place() {
-        let places = Arc::new(Semaphore::new(1));
-        let mut working = holding(&places, false).await;
-        let first = tokio::time::timeout(4 * PATIENCE, working.next()).await;
-        assert!(first.is_err(), "there is no piece yet");
-        assert_eq!(places.available_permits(), 0);
+    async fn a_response_that_is_still_being_produced_keeps_its_permit() {
+        let permits = Arc::new(Semaphore::new(1));
+        let mut working = stream_with_permit(&permits, false).await;
+        let first = tokio::time::timeout(4 * TIMEOUT, working.next()).await;
+        assert!(first.is_err(), "no chunk should be ready");
+        assert_eq!(permits.available_permits(), 0);
     }
 }

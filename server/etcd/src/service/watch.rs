@@ -1,8 +1,8 @@
-//! The Watch call: requests in, responses out, in the one answer that the connection polls.
+//! The Watch service.
 //!
-//! A stream has no task. When the connection asks this answer for data, it reads the client's requests and writes what
-//! the hub has queued. Many short responses share one data frame; long events go out as the bytes that all streams
-//! share.
+//! A stream has no task of its own. When the connection polls the response, the stream reads the client's requests and
+//! writes what the hub has queued. Many small responses share one data frame, and large events are sent from buffers
+//! that all streams share.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -21,51 +21,51 @@ use holdfast_store::watch::{
 use prost::Message;
 use prost::encoding::{encode_varint, encoded_len_varint};
 
-use super::codec::{self, Inbound};
+use super::codec::{self, InboundBody};
 use super::error::{self, Status};
-use super::guard::Guard;
-use super::messages::Messages;
-use crate::metrics::GrpcMethod;
+use super::guard::RegistryGuard;
+use super::messages::MessageReader;
+use crate::metrics::MethodMetrics;
 
 /// A data frame is closed once it is this long.
 const FRAME_BYTES: usize = 64 * 1024;
-/// What the head of a response takes at most: prefix, header, id, flag.
+/// The maximum size of the head of a response: prefix, header, watch ID and fragment flag.
 const HEAD_BYTES: usize = 72;
 
 const HEADER: u8 = 0x0a;
 const WATCH_ID: u8 = 0x10;
 const FRAGMENT: [u8; 2] = [0x38, 0x01];
 
-/// One stream: the request body that it reads and the pieces of the answer.
-pub struct Call<B> {
+/// A `Watch` call: reads the request body and yields the chunks of the response.
+pub struct WatchStream<B> {
     caller: Caller,
-    guard: Option<Guard>,
-    /// The watchers live on when there are no more requests.
-    requests: Messages<B>,
+    guard: Option<RegistryGuard>,
+    /// The watchers stay active after the client closes its side of the stream.
+    requests: MessageReader<B>,
     stream: Stream,
-    /// Taken from the stream's queue; the first may be half written.
+    /// Items taken from the stream's queue. The first may be partially written.
     items: VecDeque<Item>,
-    /// How many watchers of the first item have their response.
+    /// The number of watchers of the first item whose response has been written.
     done: usize,
     /// Shared bytes that must follow directly after the last frame.
     shared: VecDeque<Bytes>,
-    /// How the call ends once everything is written.
+    /// The status that ends the call once everything is written.
     failure: Option<Status>,
-    method: GrpcMethod,
+    method: MethodMetrics,
 }
 
-impl<B> Call<B>
+impl<B> WatchStream<B>
 where
-    B: Inbound,
+    B: InboundBody,
 {
-    /// Opens a stream of the hub for a request body, in a caller's name. `method` counts messages, not the call.
-    pub fn new(inbound: B, hub: &Hub, caller: Caller, method: GrpcMethod) -> Self {
+    /// Opens a stream on the hub on behalf of `caller`. Only messages are recorded in `method`, not the call itself.
+    pub fn new(inbound: B, hub: &Hub, caller: Caller, method: MethodMetrics) -> Self {
         let stream = hub.open();
         let limit = stream.options().message_bytes;
         Self {
             caller,
             guard: None,
-            requests: Messages::new(inbound, limit, method.clone()),
+            requests: MessageReader::new(inbound, limit, method.clone()),
             stream,
             items: VecDeque::new(),
             done: 0,
@@ -75,22 +75,22 @@ where
         }
     }
 
-    /// The same behind a guard.
-    pub(super) fn guarded(self, guard: Guard) -> Self {
+    /// Applies the registry guard to the stream's watchers.
+    pub(super) fn with_guard(self, guard: RegistryGuard) -> Self {
         Self {
             guard: Some(guard),
             ..self
         }
     }
 
-    /// Reads requests for as long as there are any and the hub keeps up.
+    /// Reads requests while any are available and the hub accepts them.
     fn read(&mut self, context: &mut Context<'_>) -> Result<(), Status> {
         while self.stream.takes_requests() {
             match self.requests.poll_next::<WatchRequest>(context)? {
                 // An empty request is ignored.
                 Poll::Ready(Some(request)) => match request
                     .request_union
-                    .map(|request| understand(request, &self.caller, self.guard.as_ref()))
+                    .map(|request| convert_request(request, &self.caller, self.guard.as_ref()))
                 {
                     Some(holdfast_store::watch::Request::Progress)
                         if self.stream.tell_progress(&mut self.items) => {}
@@ -103,7 +103,7 @@ where
         Ok(())
     }
 
-    /// The next data frame of what was taken from the queue.
+    /// Builds the next data frame from the dequeued items.
     fn next_data(&mut self) -> Option<Bytes> {
         if let Some(bytes) = self.shared.pop_front() {
             return Some(bytes);
@@ -111,7 +111,7 @@ where
         if self.items.is_empty() {
             return None;
         }
-        let mut buffer = BytesMut::with_capacity(self.planned());
+        let mut buffer = BytesMut::with_capacity(self.next_frame_capacity());
         let mut responses = 0;
         while buffer.len() < FRAME_BYTES && self.shared.is_empty() {
             let Some(item) = self.items.front() else {
@@ -158,17 +158,17 @@ where
             self.items = VecDeque::new();
         }
         let shared: usize = self.shared.iter().map(Bytes::len).sum();
-        self.method.sent_many(responses, buffer.len() + shared);
+        self.method.sent_batch(responses, buffer.len() + shared);
         Some(buffer.freeze())
     }
 
-    /// How long the next frame will be, so that its buffer is allocated once.
-    fn planned(&self) -> usize {
+    /// Estimates the size of the next frame, so that its buffer is allocated only once.
+    fn next_frame_capacity(&self) -> usize {
         let mut bytes = 0;
         let mut done = self.done;
         for item in &self.items {
             bytes += match item {
-                // Rare, and the buffer grows if the text is longer.
+                // Notices are rare, and the buffer grows if one is larger.
                 Item::Notice(_) => HEAD_BYTES,
                 Item::Events(events) => match events.payload.short() {
                     Some(body) => (HEAD_BYTES + body.len()) * (events.watch_ids.len() - done),
@@ -184,39 +184,39 @@ where
     }
 }
 
-impl<B> futures_util::Stream for Call<B>
+impl<B> futures_util::Stream for WatchStream<B>
 where
-    B: Inbound,
+    B: InboundBody,
 {
     type Item = Result<Bytes, Status>;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let call = self.get_mut();
-        if call.failure.is_none()
-            && let Err(status) = call.read(context)
+        let this = self.get_mut();
+        if this.failure.is_none()
+            && let Err(status) = this.read(context)
         {
-            call.failure = Some(status);
+            this.failure = Some(status);
         }
         loop {
-            if let Some(data) = call.next_data() {
+            if let Some(data) = this.next_data() {
                 return Poll::Ready(Some(Ok(data)));
             }
             let status = match (
-                call.stream.take(&mut call.items, context.waker()),
-                &call.failure,
+                this.stream.take(&mut this.items, context.waker()),
+                &this.failure,
             ) {
                 (Taken::Items, _) => continue,
                 (_, Some(status)) => status.clone(),
                 (Taken::Nothing, None) => return Poll::Pending,
                 (Taken::End(End::Stopped), None) => error::STOPPED,
-                (Taken::End(End::Fault), None) => error::STORE_FAULT,
+                (Taken::End(End::Fault), None) => error::STORE_FAILURE,
             };
             return Poll::Ready(Some(Err(status)));
         }
     }
 }
 
-/// The beginning of an events response, up to the watcher's id. Only the id differs between the receivers.
+/// The start of an events response, up to the watch ID. Only the ID differs between watchers.
 struct Head {
     bytes: [u8; HEAD_BYTES],
     len: usize,
@@ -229,18 +229,18 @@ impl Head {
         let mut bytes = [0; HEAD_BYTES];
         let mut rest = &mut bytes[..];
         rest.put_u8(HEADER);
-        // Four numbers of at most eleven bytes each: it fits, and its length takes one byte.
+        // Four fields of at most eleven bytes each: the header fits, and its length takes one byte.
         encode_varint(header.encoded_len() as u64, &mut rest);
         header.encode_raw(&mut rest);
-        let left = rest.len();
+        let unused = rest.len();
         Self {
             bytes,
-            len: HEAD_BYTES - left,
+            len: HEAD_BYTES - unused,
             has_more: events.has_more,
         }
     }
 
-    /// Writes the prefix and head of a response with this many bytes of events.
+    /// Writes the prefix and head of a response with `events` bytes of events.
     fn put(&self, buffer: &mut BytesMut, watch_id: i64, events: usize) {
         let id = watch_id.cast_unsigned();
         let id_len = if id == 0 {
@@ -270,7 +270,7 @@ fn header(identity: &Identity, revision: i64, raft_term: u64) -> ResponseHeader 
     }
 }
 
-/// A response without events.
+/// Builds a response without events.
 fn response(identity: &Identity, notice: &holdfast_store::watch::Notice) -> WatchResponse {
     let mut response = WatchResponse {
         header: Some(header(identity, notice.revision, notice.term)),
@@ -279,10 +279,10 @@ fn response(identity: &Identity, notice: &holdfast_store::watch::Notice) -> Watc
     };
     match notice.kind {
         NoticeKind::Created => response.created = true,
-        NoticeKind::Refused(why) => {
+        NoticeKind::Refused(reason) => {
             response.created = true;
             response.canceled = true;
-            response.cancel_reason = error::watch_refusal(why).to_owned();
+            response.cancel_reason = error::watch_rejected_reason(reason).to_owned();
         }
         NoticeKind::Canceled => response.canceled = true,
         NoticeKind::Compacted(revision) => {
@@ -291,42 +291,42 @@ fn response(identity: &Identity, notice: &holdfast_store::watch::Notice) -> Watc
         }
         NoticeKind::Forbidden(denial) => {
             response.canceled = true;
-            response.cancel_reason = error::watch_denial(denial).to_owned();
+            response.cancel_reason = error::watch_denied_reason(denial).to_owned();
         }
         NoticeKind::Progress => {}
     }
     response
 }
 
-fn understand(
+fn convert_request(
     request: RequestUnion,
     caller: &Caller,
-    guard: Option<&Guard>,
+    guard: Option<&RegistryGuard>,
 ) -> holdfast_store::watch::Request {
     use holdfast_store::watch::Request;
     match request {
         RequestUnion::CreateRequest(create) => {
-            Request::Create(understand_create(&create, caller, guard))
+            Request::Create(convert_create(&create, caller, guard))
         }
         RequestUnion::CancelRequest(cancel) => Request::Cancel(cancel.watch_id),
         RequestUnion::ProgressRequest(_) => Request::Progress,
     }
 }
 
-fn understand_create(
+fn convert_create(
     create: &WatchCreateRequest,
     caller: &Caller,
-    guard: Option<&Guard>,
+    guard: Option<&RegistryGuard>,
 ) -> Create {
-    let leaves_out = |filter: FilterType| create.filters.contains(&(filter as i32));
+    let has_filter = |filter: FilterType| create.filters.contains(&(filter as i32));
     Create {
         caller: caller.clone(),
         range: KeyRange::new(&create.key, &create.range_end),
         start_revision: create.start_revision,
         watch_id: create.watch_id,
         progress_notify: create.progress_notify,
-        without_puts: leaves_out(FilterType::Noput),
-        without_deletes: leaves_out(FilterType::Nodelete),
+        without_puts: has_filter(FilterType::Noput),
+        without_deletes: has_filter(FilterType::Nodelete),
         with_previous: create.prev_kv,
         fragment: create.fragment,
         is_inside: false,

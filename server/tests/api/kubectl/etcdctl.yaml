@@ -87,12 +87,12 @@
     exit: 1
     err: |
       ...
-      /.*permission denied: keys under .registry. belong to the resource API here.*/
+      /.*permission denied: keys under .registry. belong to the Kubernetes API here.*/
   - run: etcdctl put /registry/configmaps/$NS/two value
     exit: 1
     err: |
       ...
-      /.*permission denied: keys under .registry. belong to the resource API here.*/
+      /.*permission denied: keys under .registry. belong to the Kubernetes API here.*/
   - run: get configmaps -o name
     out: |
       configmap/one

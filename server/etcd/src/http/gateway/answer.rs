@@ -13,59 +13,59 @@ use prost_reflect::MessageDescriptor;
 use tokio::time::{Instant, Sleep, sleep_until};
 use tonic::Code;
 
-use super::failure;
-use super::requests::Complaint;
+use super::check_status;
+use super::requests::ErrorSlot;
 use super::write::{self, Malformed, Writer};
-use crate::service::codec::PREFIX;
+use crate::service::codec::PREFIX_LEN;
 use crate::service::{Status, error};
 
 /// Writes an error as etcd's gateway does; it never has details.
 pub(super) fn put_error(status: &Status, json: &mut Vec<u8>) {
     // Writing to a vector cannot fail.
     let _ = write!(json, r#"{{"code":{},"message":"#, status.code() as i32);
-    write::text(status.text(), json);
+    write::text(status.message(), json);
     json.push(b'}');
 }
 
 /// The length that a gRPC message says it has.
-fn promised(frame: &[u8]) -> Option<usize> {
-    let [_, length @ ..] = *frame.first_chunk::<PREFIX>()?;
+fn announced_len(frame: &[u8]) -> Option<usize> {
+    let [_, length @ ..] = *frame.first_chunk::<PREFIX_LEN>()?;
     Some(u32::from_be_bytes(length) as usize)
 }
 
 /// The answer of a call that answers once. `first` is what was taken from its body.
-pub(super) fn whole_or_pieces(
+pub(super) fn unary_body(
     body: Body,
     first: Bytes,
     descriptor: &MessageDescriptor,
 ) -> Result<Body, Status> {
-    if promised(&first) == Some(first.len().saturating_sub(PREFIX)) {
+    if announced_len(&first) == Some(first.len().saturating_sub(PREFIX_LEN)) {
         let mut json = Vec::new();
-        write::message(descriptor, &first[PREFIX..], &mut json).map_err(|error| bug(&error))?;
+        write::message(descriptor, &first[PREFIX_LEN..], &mut json).map_err(|error| conversion_failure(&error))?;
         return Ok(Body::Other(Box::pin(Full::from(json))));
     }
     let mut json = Vec::new();
-    let pieces = Pieces {
+    let this = ChunkedJson {
         body,
-        unread: first.into(),
+        buffer: first.into(),
         left: None,
         writer: Some(Writer::new(descriptor.clone(), &mut json)),
         json,
     };
-    Ok(Body::Fragile(Box::pin(pieces)))
+    Ok(Body::Fragile(Box::pin(this)))
 }
 
-fn bug(error: &Malformed) -> Status {
+fn conversion_failure(error: &Malformed) -> Status {
     tracing::error!(%error, "the JSON gateway cannot write an answer; please report this");
-    error::STORE_FAULT
+    error::STORE_FAILURE
 }
 
 /// A long answer, written as its pieces come. If the answer ends too early, the body breaks off, because the status was
 /// sent already.
-struct Pieces {
+struct ChunkedJson {
     body: Body,
     /// The prefix at first, then the part of a field that is not complete.
-    unread: BytesMut,
+    buffer: BytesMut,
     /// How much of the message is not written yet; unknown before its prefix.
     left: Option<usize>,
     /// None at the end.
@@ -73,22 +73,22 @@ struct Pieces {
     json: Vec<u8>,
 }
 
-impl Pieces {
+impl ChunkedJson {
     fn write(&mut self) -> Result<(), Malformed> {
-        if let (None, Some(length)) = (self.left, promised(&self.unread)) {
-            self.unread.advance(PREFIX);
+        if let (None, Some(length)) = (self.left, announced_len(&self.buffer)) {
+            self.buffer.advance(PREFIX_LEN);
             self.left = Some(length);
         }
         if let (Some(left), Some(writer)) = (&mut self.left, &mut self.writer) {
-            let written = writer.fields(&self.unread, &mut self.json)?;
-            self.unread.advance(written);
+            let written = writer.fields(&self.buffer, &mut self.json)?;
+            self.buffer.advance(written);
             *left = left.saturating_sub(written);
         }
         Ok(())
     }
 }
 
-impl http_body::Body for Pieces {
+impl http_body::Body for ChunkedJson {
     type Data = Bytes;
     type Error = BrokenOff;
 
@@ -96,33 +96,33 @@ impl http_body::Body for Pieces {
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BrokenOff>>> {
-        let pieces = self.get_mut();
+        let this = self.get_mut();
         loop {
-            if let Err(error) = pieces.write() {
-                let _ = bug(&error);
-                pieces.writer = None;
-                pieces.json.clear();
+            if let Err(error) = this.write() {
+                let _ = conversion_failure(&error);
+                this.writer = None;
+                this.json.clear();
                 return Poll::Ready(Some(Err(BrokenOff)));
             }
-            if !pieces.json.is_empty() {
-                let json = std::mem::take(&mut pieces.json);
+            if !this.json.is_empty() {
+                let json = std::mem::take(&mut this.json);
                 return Poll::Ready(Some(Ok(Frame::data(json.into()))));
             }
-            if pieces.writer.is_none() {
+            if this.writer.is_none() {
                 return Poll::Ready(None);
             }
-            let frame = ready!(Pin::new(&mut pieces.body).poll_frame(context)).transpose()?;
+            let frame = ready!(Pin::new(&mut this.body).poll_frame(context)).transpose()?;
             let has_succeeded = match frame.map(Frame::into_data) {
                 Some(Ok(data)) => {
-                    pieces.unread.extend_from_slice(&data);
+                    this.buffer.extend_from_slice(&data);
                     continue;
                 }
                 Some(Err(trailers)) => is_success(&trailers),
                 None => false,
             };
-            let is_whole = pieces.left == Some(0) && pieces.unread.is_empty();
-            match pieces.writer.take() {
-                Some(writer) if has_succeeded && is_whole => writer.end(&mut pieces.json),
+            let is_whole = this.left == Some(0) && this.buffer.is_empty();
+            match this.writer.take() {
+                Some(writer) if has_succeeded && is_whole => writer.end(&mut this.json),
                 _ => return Poll::Ready(Some(Err(BrokenOff))),
             }
         }
@@ -136,47 +136,47 @@ fn is_success(end: &Frame<Bytes>) -> bool {
 }
 
 /// The answers of a call that answers more than once, one object per line.
-pub(super) struct Lines {
+pub(super) struct JsonLines {
     body: Body,
-    unread: BytesMut,
+    buffer: BytesMut,
     descriptor: MessageDescriptor,
     /// Until when the client waits.
     deadline: Option<Pin<Box<Sleep>>>,
-    complaint: Complaint,
-    has_ended: bool,
+    request_error: ErrorSlot,
+    is_finished: bool,
 }
 
-impl Lines {
+impl JsonLines {
     /// `first` is what was taken from the body.
     pub(super) fn new(
         body: Body,
         first: Bytes,
         descriptor: MessageDescriptor,
         deadline: Option<Instant>,
-        complaint: Complaint,
+        request_error: ErrorSlot,
     ) -> Self {
         Self {
             body,
-            unread: first.into(),
+            buffer: first.into(),
             descriptor,
             deadline: deadline.map(|deadline| Box::pin(sleep_until(deadline))),
-            complaint,
-            has_ended: false,
+            request_error,
+            is_finished: false,
         }
     }
 
     /// The lines of all messages that are fully there.
     fn lines(&mut self) -> Result<Vec<u8>, Malformed> {
         let mut json = Vec::new();
-        while let Some(length) = promised(&self.unread) {
-            if self.unread.len() < PREFIX + length {
+        while let Some(length) = announced_len(&self.buffer) {
+            if self.buffer.len() < PREFIX_LEN + length {
                 break;
             }
-            let message = &self.unread[PREFIX..PREFIX + length];
+            let message = &self.buffer[PREFIX_LEN..PREFIX_LEN + length];
             json.extend_from_slice(br#"{"result":"#);
             write::message(&self.descriptor, message, &mut json)?;
             json.extend_from_slice(b"}\n");
-            self.unread.advance(PREFIX + length);
+            self.buffer.advance(PREFIX_LEN + length);
         }
         Ok(json)
     }
@@ -190,7 +190,7 @@ pub(super) fn error_line(status: &Status) -> Vec<u8> {
     json
 }
 
-impl http_body::Body for Lines {
+impl http_body::Body for JsonLines {
     type Data = Bytes;
     type Error = Infallible;
 
@@ -201,41 +201,41 @@ impl http_body::Body for Lines {
         let lines = self.get_mut();
         let line = |json: Vec<u8>| Poll::Ready(Some(Ok(Frame::data(json.into()))));
         loop {
-            if lines.has_ended {
+            if lines.is_finished {
                 return Poll::Ready(None);
             }
             match lines.lines() {
                 Ok(json) if json.is_empty() => {}
                 Ok(json) => return line(json),
                 Err(error) => {
-                    lines.has_ended = true;
-                    return line(error_line(&bug(&error)));
+                    lines.is_finished = true;
+                    return line(error_line(&conversion_failure(&error)));
                 }
             }
             if let Some(deadline) = &mut lines.deadline
                 && deadline.as_mut().poll(context).is_ready()
             {
-                lines.has_ended = true;
+                lines.is_finished = true;
                 return line(error_line(&error::DEADLINE_EXCEEDED));
             }
             // The body reads the requests, too, and so may find an invalid one.
             let polled = Pin::new(&mut lines.body).poll_frame(context);
-            if let (true, Some(status)) = (polled.is_pending(), lines.complaint.get()) {
-                lines.has_ended = true;
+            if let (true, Some(status)) = (polled.is_pending(), lines.request_error.get()) {
+                lines.is_finished = true;
                 return line(error_line(status));
             }
             match ready!(polled) {
-                None => lines.has_ended = true,
+                None => lines.is_finished = true,
                 Some(Err(BrokenOff)) => {
-                    lines.has_ended = true;
-                    return line(error_line(&error::STORE_FAULT));
+                    lines.is_finished = true;
+                    return line(error_line(&error::STORE_FAILURE));
                 }
                 Some(Ok(frame)) => match frame.into_data() {
-                    Ok(data) => lines.unread.extend_from_slice(&data),
+                    Ok(data) => lines.buffer.extend_from_slice(&data),
                     Err(frame) => {
-                        lines.has_ended = true;
-                        let outcome = frame.trailers_ref().map_or(Ok(()), failure);
-                        if let Err(status) = outcome {
+                        lines.is_finished = true;
+                        let reply = frame.trailers_ref().map_or(Ok(()), check_status);
+                        if let Err(status) = reply {
                             return line(error_line(&status));
                         }
                     }

@@ -22,18 +22,18 @@ use http_body::{Body as _, Frame};
 use http_body_util::{BodyExt, Full};
 use prost::Message as _;
 use prost_reflect::{DescriptorPool, MessageDescriptor};
-use requests::{Complaint, Requests};
+use requests::{ErrorSlot, RequestFrames};
 use tokio::time::{Instant, timeout_at};
 use tonic::Code;
 
-use crate::service::codec::{Inbound, PREFIX, put_prefix};
-use crate::service::{Frames, RECEIVE_SLACK, Rpc, Service, Status, error, parse_timeout, promptly};
+use crate::service::codec::{InboundBody, PREFIX_LEN, put_prefix};
+use crate::service::{GrpcBody, GRPC_OVERHEAD_BYTES, Rpc, Service, Status, error, parse_timeout, lazy_timeout};
 
 /// How much longer than the longest message its JSON may be: base64 takes a third more, names and blanks the rest.
-const JSON_FACTOR: usize = 2;
+const JSON_SIZE_FACTOR: usize = 2;
 
 /// HTTP headers that become metadata of the call carry this prefix.
-const METADATA: &str = "grpc-metadata-";
+const METADATA_PREFIX: &str = "grpc-metadata-";
 
 static GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 static JSON: HeaderValue = HeaderValue::from_static("application/json");
@@ -48,8 +48,8 @@ struct Route {
     call: Uri,
     request: MessageDescriptor,
     answer: MessageDescriptor,
-    takes_many: bool,
-    gives_many: bool,
+    is_client_streaming: bool,
+    is_server_streaming: bool,
 }
 
 impl Gateway {
@@ -71,8 +71,8 @@ impl Gateway {
                 call: Uri::from_static(rpc.path()),
                 request: method.input(),
                 answer: method.output(),
-                takes_many: method.is_client_streaming(),
-                gives_many: method.is_server_streaming(),
+                is_client_streaming: method.is_client_streaming(),
+                is_server_streaming: method.is_server_streaming(),
             };
             Some((path, route))
         };
@@ -86,7 +86,7 @@ impl Gateway {
 
     /// Whether a path belongs to the gateway.
     pub(super) fn serves(path: &str) -> bool {
-        below(path).is_some()
+        route_path(path).is_some()
     }
 
     /// Answers a request for one of its paths.
@@ -96,18 +96,18 @@ impl Gateway {
         peer: &Peer,
         request: Request<Arriving>,
     ) -> Response<Body> {
-        let route = below(request.uri().path()).and_then(|path| self.routes.get(path));
+        let route = route_path(request.uri().path()).and_then(|path| self.routes.get(path));
         let response = match route {
             None => Err(error::NO_ROUTE),
-            Some(_) if request.method() != Method::POST => Err(error::NOT_POST),
+            Some(_) if request.method() != Method::POST => Err(error::METHOD_NOT_ALLOWED),
             Some(route) => Box::pin(route.respond(service, peer, request)).await,
         };
-        response.unwrap_or_else(|status| refuse(&status))
+        response.unwrap_or_else(|status| error_response(&status))
     }
 }
 
 /// The path as the table of routes has it.
-fn below(path: &str) -> Option<&str> {
+fn route_path(path: &str) -> Option<&str> {
     path.strip_prefix("/v3/")
         .or_else(|| path.strip_prefix("/v3beta/"))
 }
@@ -121,34 +121,34 @@ impl Route {
     ) -> Result<Response<Body>, Status> {
         let metadata = metadata(request.headers())?;
         let deadline = deadline(&metadata);
-        let limit = JSON_FACTOR * (service.member.config.max_request_bytes + RECEIVE_SLACK);
-        let complaint = Complaint::default();
-        let begun = if self.takes_many {
-            let requests = Requests::new(
+        let limit = JSON_SIZE_FACTOR * (service.member.config.max_request_bytes + GRPC_OVERHEAD_BYTES);
+        let request_error = ErrorSlot::default();
+        let started = if self.is_client_streaming {
+            let requests = RequestFrames::new(
                 request.into_body(),
                 self.request.clone(),
                 limit,
-                complaint.clone(),
+                request_error.clone(),
             );
             let call = service.grpc(peer, self.call(metadata, requests));
-            Box::pin(within(deadline, begin(call, &complaint))).await
+            Box::pin(with_deadline(deadline, await_start(call, &request_error))).await
         } else {
-            let patience = service.member.config.request_timeout;
-            let json = promptly(read_all(request.into_body(), limit), patience).await??;
-            let frame = framed(&self.request, &json)?;
+            let timeout = service.member.config.request_timeout;
+            let json = lazy_timeout(read_all(request.into_body(), limit), timeout).await??;
+            let frame = encode_request(&self.request, &json)?;
             let call = service.grpc(peer, self.call(metadata, Full::new(frame)));
-            within(deadline, begin(call, &complaint)).await
+            with_deadline(deadline, await_start(call, &request_error)).await
         };
-        match begun {
-            Ok(begun) => self.answer(begun, deadline, complaint),
-            Err(status) if self.gives_many => Ok(refuse_stream(&status)),
+        match started {
+            Ok(started) => self.answer(started, deadline, request_error),
+            Err(status) if self.is_server_streaming => Ok(stream_error_response(&status)),
             Err(status) => Err(status),
         }
     }
 
     /// The gRPC call that a request stands for.
-    fn call(&self, metadata: HeaderMap, body: impl Inbound + Send + 'static) -> Request<Frames> {
-        let mut call = Request::new(Frames::made(body));
+    fn call(&self, metadata: HeaderMap, body: impl InboundBody + Send + 'static) -> Request<GrpcBody> {
+        let mut call = Request::new(GrpcBody::from_gateway(body));
         *call.method_mut() = Method::POST;
         *call.uri_mut() = self.call.clone();
         *call.headers_mut() = metadata;
@@ -158,15 +158,15 @@ impl Route {
     /// Makes the response of a call that has begun to answer. Only a stream still needs the deadline.
     fn answer(
         &self,
-        Begun { first, body }: Begun,
+        StartedCall { first, body }: StartedCall,
         deadline: Option<Instant>,
-        complaint: Complaint,
+        request_error: ErrorSlot,
     ) -> Result<Response<Body>, Status> {
-        let body: Body = if self.gives_many {
-            let lines = answer::Lines::new(body, first, self.answer.clone(), deadline, complaint);
+        let body: Body = if self.is_server_streaming {
+            let lines = answer::JsonLines::new(body, first, self.answer.clone(), deadline, request_error);
             Body::Other(Box::pin(lines))
         } else {
-            answer::whole_or_pieces(body, first, &self.answer)?
+            answer::unary_body(body, first, &self.answer)?
         };
         let mut response = Response::new(body);
         let headers = response.headers_mut();
@@ -180,51 +180,51 @@ impl Route {
 }
 
 /// A call that has begun to answer.
-struct Begun {
+struct StartedCall {
     /// What was taken from the body.
     first: Bytes,
     body: Body,
 }
 
 /// Waits for the beginning of a call's answer, because it decides on the status.
-async fn begin(
+async fn await_start(
     call: impl Future<Output = Response<Body>>,
-    complaint: &Complaint,
-) -> Result<Begun, Status> {
+    request_error: &ErrorSlot,
+) -> Result<StartedCall, Status> {
     let (head, mut body) = call.await.into_parts();
-    failure(&head.headers)?;
+    check_status(&head.headers)?;
     let first = std::future::poll_fn(|context| {
         // The body reads the requests, too, and so may find an invalid one.
-        match (Pin::new(&mut body).poll_frame(context), complaint.get()) {
+        match (Pin::new(&mut body).poll_frame(context), request_error.get()) {
             (Poll::Pending, Some(status)) => Poll::Ready(Err(status.clone())),
             (polled, _) => polled.map(Ok),
         }
     });
     let first = first.await?.transpose();
-    let first = first.map_err(|BrokenOff| error::STORE_FAULT)?;
+    let first = first.map_err(|BrokenOff| error::STORE_FAILURE)?;
     let first = match first.map(Frame::into_data) {
         Some(Ok(data)) => data,
         Some(Err(frame)) => {
-            frame.trailers_ref().map_or(Ok(()), failure)?;
+            frame.trailers_ref().map_or(Ok(()), check_status)?;
             Bytes::new()
         }
         None => Bytes::new(),
     };
-    Ok(Begun { first, body })
+    Ok(StartedCall { first, body })
 }
 
 /// Waits for `call` until the deadline. If that has passed already, the call is not even begun.
-async fn within<T>(
+async fn with_deadline<T>(
     deadline: Option<Instant>,
     call: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, Status> {
     let call = pin!(call);
-    let outcome = match deadline {
+    let reply = match deadline {
         None => return call.await,
         Some(deadline) if deadline <= Instant::now() => None,
         Some(deadline) => timeout_at(deadline, call).await.ok(),
     };
-    outcome.unwrap_or(Err(error::DEADLINE_EXCEEDED))
+    reply.unwrap_or(Err(error::DEADLINE_EXCEEDED))
 }
 
 /// Until when the client waits, if it has said so. Not every method looks at this: a gRPC client goes away by itself.
@@ -240,12 +240,12 @@ fn metadata(headers: &HeaderMap) -> Result<HeaderMap, Status> {
         if name == GRPC_TIMEOUT {
             let text = value.to_str().unwrap_or_default();
             if parse_timeout(text).is_none() {
-                return Err(error::bad_timeout(text));
+                return Err(error::invalid_timeout(text));
             }
             metadata.insert(name.clone(), value.clone());
         } else if name == AUTHORIZATION {
             metadata.append(name.clone(), value.clone());
-        } else if let Some(rest) = name.as_str().strip_prefix(METADATA)
+        } else if let Some(rest) = name.as_str().strip_prefix(METADATA_PREFIX)
             // A timeout has a header of its own.
             && rest != GRPC_TIMEOUT
             && let Ok(name) = HeaderName::from_bytes(rest.as_bytes())
@@ -258,59 +258,59 @@ fn metadata(headers: &HeaderMap) -> Result<HeaderMap, Status> {
 
 /// All of a body, unless it is longer than `limit`.
 async fn read_all(mut body: Arriving, limit: usize) -> Result<Bytes, Status> {
-    let mut pieces = Vec::new();
+    let mut chunks = Vec::new();
     let mut length = 0;
     while let Some(frame) = body.frame().await {
         if let Ok(data) = frame?.into_data() {
             length += data.len();
             if length > limit {
-                return Err(error::message_too_long(length, limit));
+                return Err(error::request_message_too_large(length, limit));
             }
-            pieces.push(data);
+            chunks.push(data);
         }
     }
-    Ok(pieces.concat().into())
+    Ok(chunks.concat().into())
 }
 
 /// The first JSON value as a gRPC message with its prefix.
-fn framed(descriptor: &MessageDescriptor, json: &[u8]) -> Result<Bytes, Status> {
-    let message = read::message(descriptor, json).map_err(|error| error::bad_json(&error))?;
+fn encode_request(descriptor: &MessageDescriptor, json: &[u8]) -> Result<Bytes, Status> {
+    let message = read::message(descriptor, json).map_err(|error| error::invalid_json(&error))?;
     let length = message.encoded_len();
-    let mut frame = BytesMut::with_capacity(PREFIX + length);
+    let mut frame = BytesMut::with_capacity(PREFIX_LEN + length);
     put_prefix(&mut frame, length);
     frame.put_slice(&message.encode_to_vec());
     Ok(frame.freeze())
 }
 
 /// Fails if the headers or trailers of a gRPC response report a failure.
-fn failure(headers: &HeaderMap) -> Result<(), Status> {
+fn check_status(headers: &HeaderMap) -> Result<(), Status> {
     match tonic::Status::from_header_map(headers) {
         Some(status) if status.code() != Code::Ok => {
-            Err(Status::made(status.code(), status.message().to_owned()))
+            Err(Status::new(status.code(), status.message().to_owned()))
         }
         _ => Ok(()),
     }
 }
 
 /// An error as etcd's gateway writes it.
-fn refuse(status: &Status) -> Response<Body> {
+fn error_response(status: &Status) -> Response<Body> {
     let mut json = Vec::new();
     answer::put_error(status, &mut json);
-    let mut response = failed(status, json);
+    let mut response = json_error(status, json);
     if status.code() == Code::Unauthenticated {
         response
             .headers_mut()
-            .insert(WWW_AUTHENTICATE, status.header());
+            .insert(WWW_AUTHENTICATE, status.encoded_message());
     }
     response
 }
 
 /// The error of a stream that has sent nothing yet: its only line.
-fn refuse_stream(status: &Status) -> Response<Body> {
-    failed(status, answer::error_line(status))
+fn stream_error_response(status: &Status) -> Response<Body> {
+    json_error(status, answer::error_line(status))
 }
 
-fn failed(status: &Status, json: Vec<u8>) -> Response<Body> {
+fn json_error(status: &Status, json: Vec<u8>) -> Response<Body> {
     let mut response = Response::new(Body::Other(Box::pin(Full::from(json))));
     *response.status_mut() = http_status(status.code());
     response.headers_mut().insert(CONTENT_TYPE, JSON.clone());

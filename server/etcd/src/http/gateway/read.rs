@@ -163,7 +163,7 @@ impl<'de> Visitor<'de> for ListVisitor<'_> {
         while let Some(value) = list.next_element_seed(ValueSeed(self.0))? {
             values.extend(value);
         }
-        Ok(Value::List(values))
+        Ok(Value::RangeEncoder(values))
     }
 }
 

@@ -8,16 +8,16 @@ use bytes::{Buf, Bytes, BytesMut};
 use http_body::{Body, Frame};
 use prost_reflect::MessageDescriptor;
 
-use super::framed;
-use super::read::End;
+use super::encode_request;
+use super::read::ObjectScanner;
 use crate::service::{Status, error};
 
 /// What was wrong with the requests, for the code that writes the answer.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Complaint(Arc<OnceLock<Status>>);
+pub(super) struct ErrorSlot(Arc<OnceLock<Status>>);
 
-impl Complaint {
-    fn make(&self, status: Status) {
+impl ErrorSlot {
+    fn set(&self, status: Status) {
         // Only the first one counts.
         let _ = self.0.set(status);
     }
@@ -29,49 +29,49 @@ impl Complaint {
 }
 
 /// A body of JSON values as a body of gRPC frames. It ends at the first invalid value.
-pub(super) struct Requests<B> {
+pub(super) struct RequestFrames<B> {
     body: Option<B>,
-    unread: BytesMut,
-    /// Finds the end of the first value in `unread`.
-    end: End,
+    buffer: BytesMut,
+    /// Finds the end of the first value in `buffer`.
+    end: ObjectScanner,
     descriptor: MessageDescriptor,
     /// Longest value.
     limit: usize,
-    complaint: Complaint,
+    request_error: ErrorSlot,
 }
 
-impl<B> Requests<B> {
+impl<B> RequestFrames<B> {
     pub(super) fn new(
         body: B,
         descriptor: MessageDescriptor,
         limit: usize,
-        complaint: Complaint,
+        request_error: ErrorSlot,
     ) -> Self {
         Self {
             body: Some(body),
-            unread: BytesMut::new(),
-            end: End::default(),
+            buffer: BytesMut::new(),
+            end: ObjectScanner::default(),
             descriptor,
             limit,
-            complaint,
+            request_error,
         }
     }
 
     /// The next value that is fully there.
     fn next(&mut self) -> Result<Option<Bytes>, Status> {
-        let Some(end) = self.end.find(&self.unread) else {
-            if self.unread.len() > self.limit {
-                return Err(error::message_too_long(self.unread.len(), self.limit));
+        let Some(end) = self.end.find(&self.buffer) else {
+            if self.buffer.len() > self.limit {
+                return Err(error::request_message_too_large(self.buffer.len(), self.limit));
             }
             return Ok(None);
         };
-        let frame = framed(&self.descriptor, &self.unread[..end])?;
-        self.unread.advance(end);
+        let frame = encode_request(&self.descriptor, &self.buffer[..end])?;
+        self.buffer.advance(end);
         Ok(Some(frame))
     }
 }
 
-impl<B> Body for Requests<B>
+impl<B> Body for RequestFrames<B>
 where
     B: Body<Data = Bytes> + Unpin,
 {
@@ -88,9 +88,9 @@ where
                 Ok(Some(frame)) => return Poll::Ready(Some(Ok(Frame::data(frame)))),
                 Ok(None) => {}
                 Err(status) => {
-                    requests.complaint.make(status);
+                    requests.request_error.set(status);
                     requests.body = None;
-                    requests.unread.clear();
+                    requests.buffer.clear();
                 }
             }
             let Some(body) = &mut requests.body else {
@@ -100,16 +100,16 @@ where
                 Poll::Pending => return Poll::Pending,
                 Poll::Ready(Some(Ok(frame))) => {
                     if let Ok(data) = frame.into_data() {
-                        requests.unread.extend_from_slice(&data);
+                        requests.buffer.extend_from_slice(&data);
                     }
                 }
                 Poll::Ready(Some(Err(error))) => return Poll::Ready(Some(Err(error))),
                 Poll::Ready(None) => {
                     requests.body = None;
-                    if !requests.unread.trim_ascii().is_empty() {
+                    if !requests.buffer.trim_ascii().is_empty() {
                         requests
-                            .complaint
-                            .make(error::bad_json(&"the last request is cut off"));
+                            .request_error
+                            .set(error::invalid_json(&"the last request is cut off"));
                     }
                 }
             }

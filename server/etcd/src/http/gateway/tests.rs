@@ -252,14 +252,14 @@ fn a_written_answer_is_the_same_for_every_piece_size() {
     let encoded = prost::Message::encode_to_vec(&range);
     for length in [1, 2, 3, 19, 20, 21, 64, 1000] {
         let mut json = Vec::new();
-        let mut unread = Vec::new();
+        let mut buffer = Vec::new();
         let mut writer = write::Writer::new(descriptor("RangeResponse"), &mut json);
-        for piece in encoded.chunks(length) {
-            unread.extend_from_slice(piece);
-            let taken = writer.fields(&unread, &mut json).unwrap();
-            unread.drain(..taken);
+        for chunk in encoded.chunks(length) {
+            buffer.extend_from_slice(chunk);
+            let taken = writer.fields(&buffer, &mut json).unwrap();
+            buffer.drain(..taken);
         }
-        assert!(unread.is_empty());
+        assert!(buffer.is_empty());
         writer.end(&mut json);
         assert_eq!(
             String::from_utf8(json).unwrap(),
@@ -270,12 +270,12 @@ fn a_written_answer_is_the_same_for_every_piece_size() {
 }
 
 /// A body of these frames, with or without an end.
-struct Frames {
+struct MockBody {
     frames: VecDeque<Frame<Bytes>>,
     has_end: bool,
 }
 
-impl Frames {
+impl MockBody {
     fn body(frames: Vec<Frame<Bytes>>) -> Body {
         Body::Other(Box::pin(Self {
             frames: frames.into(),
@@ -284,7 +284,7 @@ impl Frames {
     }
 }
 
-impl http_body::Body for Frames {
+impl http_body::Body for MockBody {
     type Data = Bytes;
     type Error = Infallible;
 
@@ -300,7 +300,7 @@ impl http_body::Body for Frames {
 }
 
 /// The text of a body as far as it came, and whether it broke off.
-async fn text_of(mut body: Body) -> (String, bool) {
+async fn collect_text(mut body: Body) -> (String, bool) {
     let mut text = Vec::new();
     while let Some(frame) = body.frame().await {
         let Ok(frame) = frame else {
@@ -330,11 +330,11 @@ async fn a_long_answer_is_valid_json_only_if_the_whole_call_succeeded() {
     let whole = codec::frame(&range);
     let rest = |from: usize| Frame::data(whole.slice(from..));
     let success = || Frame::trailers(holdfast_net::body::success());
-    let failure = || Frame::trailers(codec::failure(&error::STORE_FAULT));
-    for cut in [0, 3, PREFIX, 40, PREFIX + 3 * 14, whole.len() - 1] {
+    let failure = || Frame::trailers(codec::failure(&error::STORE_FAILURE));
+    for cut in [0, 3, PREFIX_LEN, 40, PREFIX_LEN + 3 * 14, whole.len() - 1] {
         let answered = |frames: Vec<Frame<Bytes>>| {
-            let (body, first) = (Frames::body(frames), whole.slice(..cut));
-            text_of(answer::whole_or_pieces(body, first, &descriptor("RangeResponse")).unwrap())
+            let (body, first) = (MockBody::body(frames), whole.slice(..cut));
+            collect_text(answer::unary_body(body, first, &descriptor("RangeResponse")).unwrap())
         };
         let text = answered(vec![rest(cut), success()]).await;
         assert_eq!(
@@ -353,8 +353,8 @@ async fn a_long_answer_is_valid_json_only_if_the_whole_call_succeeded() {
             ),
         ];
         for (case, frames) in cases {
-            let (text, is_broken) = answered(frames).await;
-            assert!(is_broken, "{case}, cut at {cut}: {text}");
+            let (text, is_aborted) = answered(frames).await;
+            assert!(is_aborted, "{case}, cut at {cut}: {text}");
             assert!(
                 serde_json::from_str::<serde_json::Value>(&text).is_err(),
                 "{case}: {text}"
@@ -364,21 +364,21 @@ async fn a_long_answer_is_valid_json_only_if_the_whole_call_succeeded() {
 }
 
 /// Reads a body of requests that comes in such pieces. Returns the frames and the complaint.
-async fn requests(json: &[u8], piece: usize, has_end: bool) -> (Vec<Bytes>, Option<Status>) {
-    let pieces = json.chunks(piece).map(Bytes::copy_from_slice);
-    let body = Frames {
-        frames: pieces.map(Frame::data).collect(),
+async fn requests(json: &[u8], chunk: usize, has_end: bool) -> (Vec<Bytes>, Option<Status>) {
+    let chunks = json.chunks(chunk).map(Bytes::copy_from_slice);
+    let body = MockBody {
+        frames: chunks.map(Frame::data).collect(),
         has_end,
     };
-    let complaint = Complaint::default();
+    let request_error = ErrorSlot::default();
     let descriptor = descriptor("WatchRequest");
-    let mut requests = Requests::new(body, descriptor, 1 << 20, complaint.clone());
+    let mut requests = RequestFrames::new(body, descriptor, 1 << 20, request_error.clone());
     let mut frames = Vec::new();
     // Without an end, the body waits for more after the last frame.
     while let Some(Some(frame)) = requests.frame().now_or_never() {
         frames.push(frame.unwrap().into_data().unwrap());
     }
-    (frames, complaint.get().cloned())
+    (frames, request_error.get().cloned())
 }
 
 #[tokio::test]
@@ -389,14 +389,14 @@ async fn a_request_in_pieces_of_any_size_is_passed_on_once_it_is_complete() {
         "\n{}",
     ];
     let descriptor = descriptor("WatchRequest");
-    let expected = values.map(|json| framed(&descriptor, json.as_bytes()).unwrap());
+    let expected = values.map(|json| encode_request(&descriptor, json.as_bytes()).unwrap());
     let json = values.concat();
-    for piece in (1..=json.len()).rev() {
-        let found = requests(json.as_bytes(), piece, false).await;
-        assert_eq!(found, (expected.to_vec(), None), "pieces of {piece}");
-        let (frames, complaint) = requests((json.clone() + " {").as_bytes(), piece, true).await;
-        assert_eq!(frames, expected, "pieces of {piece}");
-        assert_eq!(complaint.unwrap().code(), Code::InvalidArgument);
+    for chunk in (1..=json.len()).rev() {
+        let found = requests(json.as_bytes(), chunk, false).await;
+        assert_eq!(found, (expected.to_vec(), None), "pieces of {chunk}");
+        let (frames, request_error) = requests((json.clone() + " {").as_bytes(), chunk, true).await;
+        assert_eq!(frames, expected, "pieces of {chunk}");
+        assert_eq!(request_error.unwrap().code(), Code::InvalidArgument);
     }
     for wrong in [
         "[",
@@ -409,9 +409,9 @@ async fn a_request_in_pieces_of_any_size_is_passed_on_once_it_is_complete() {
         r#"{"x"}"#,
         r#"{"create_request":5}"#,
     ] {
-        let (frames, complaint) = requests(format!("{{}}{wrong}").as_bytes(), 1, false).await;
-        assert_eq!(frames, [framed(&descriptor, b"{}").unwrap()], "{wrong}");
-        assert!(complaint.is_some(), "{wrong} is complained of at once");
+        let (frames, request_error) = requests(format!("{{}}{wrong}").as_bytes(), 1, false).await;
+        assert_eq!(frames, [encode_request(&descriptor, b"{}").unwrap()], "{wrong}");
+        assert!(request_error.is_some(), "{wrong} is complained of at once");
     }
 }
 
@@ -420,12 +420,12 @@ async fn a_long_request_in_short_pieces_is_reassembled_up_to_the_limit() {
     // If each piece caused a new look at the whole request, that would be 60 GB.
     let value = "x".repeat(500_000);
     let json = format!(r#"{{"what":"{value}"}}"#);
-    let (frames, complaint) = requests(json.as_bytes(), 2, true).await;
-    assert_eq!((frames.len(), complaint), (1, None));
+    let (frames, request_error) = requests(json.as_bytes(), 2, true).await;
+    assert_eq!((frames.len(), request_error), (1, None));
     let endless = json.repeat(3).replace("\"}", "x");
-    let (frames, complaint) = requests(endless.as_bytes(), 2, true).await;
+    let (frames, request_error) = requests(endless.as_bytes(), 2, true).await;
     assert_eq!(frames.len(), 0);
-    assert_eq!(complaint.unwrap().code(), Code::ResourceExhausted);
+    assert_eq!(request_error.unwrap().code(), Code::ResourceExhausted);
 }
 
 #[tokio::test]
@@ -437,18 +437,18 @@ async fn a_stream_ends_with_an_error_when_its_time_is_up() {
     let line = r#"{"result":{"created":true}}"#;
     let late = r#"{"error":{"code":4,"message":"context deadline exceeded"}}"#;
     let lines = |frames: Vec<Frame<Bytes>>, has_end, millis| {
-        let stream = Frames {
+        let stream = MockBody {
             frames: frames.into(),
             has_end,
         };
-        let lines = answer::Lines::new(
+        let lines = answer::JsonLines::new(
             Body::Other(Box::pin(stream)),
             message.clone(),
             descriptor("WatchResponse"),
             Some(Instant::now() + Duration::from_millis(millis)),
-            Complaint::default(),
+            ErrorSlot::default(),
         );
-        text_of(Body::Other(Box::pin(lines)))
+        collect_text(Body::Other(Box::pin(lines)))
     };
     let ended = vec![Frame::trailers(holdfast_net::body::success())];
     let text = lines(ended, true, 60_000).await;
@@ -459,17 +459,17 @@ async fn a_stream_ends_with_an_error_when_its_time_is_up() {
 
 #[tokio::test]
 async fn a_call_that_exceeds_its_deadline_fails() {
-    let within = |call, millis: Option<u64>| {
+    let with_deadline = |call, millis: Option<u64>| {
         let deadline = millis.map(|millis| Instant::now() + Duration::from_millis(millis));
-        within(deadline, call)
+        with_deadline(deadline, call)
     };
     let ready = || std::future::ready(Ok(1)).boxed();
     let never = || std::future::pending::<Result<u8, Status>>().boxed();
-    assert_eq!(within(ready(), None).await, Ok(1));
-    assert_eq!(within(ready(), Some(60_000)).await, Ok(1));
+    assert_eq!(with_deadline(ready(), None).await, Ok(1));
+    assert_eq!(with_deadline(ready(), Some(60_000)).await, Ok(1));
     let late = Err(error::DEADLINE_EXCEEDED);
-    assert_eq!(within(never(), Some(10)).await, late);
-    assert_eq!(within(ready(), Some(0)).await, late, "it is not begun");
+    assert_eq!(with_deadline(never(), Some(10)).await, late);
+    assert_eq!(with_deadline(ready(), Some(0)).await, late, "it is not begun");
 }
 
 #[test]
@@ -484,17 +484,17 @@ fn bytes_that_do_not_decode_as_a_message_are_an_error() {
 fn json_of_any_kind_is_read_or_refused() {
     let descriptors = ["RangeRequest", "TxnRequest", "WatchRequest"].map(descriptor);
     fuzz_unlimited("json", 50_000, |input| {
-        let end = read::End::default().find(input);
+        let end = read::ObjectScanner::default().find(input);
         assert!(end.is_none_or(|end| end <= input.len()));
-        let mut pieces = read::End::default();
-        let in_pieces = (0..=input.len()).find_map(|length| pieces.find(&input[..length]));
+        let mut chunks = read::ObjectScanner::default();
+        let in_pieces = (0..=input.len()).find_map(|length| chunks.find(&input[..length]));
         assert_eq!(in_pieces, end);
         let mut given = 0;
         for descriptor in &descriptors {
             let Ok(message) = read::message(descriptor, input) else {
                 continue;
             };
-            // The message that was read ends where `End` says.
+            // The message that was read ends where `ObjectScanner` says.
             if let Some(end) = end {
                 assert_eq!(read::message(descriptor, &input[..end]).unwrap(), message);
             } else {
@@ -532,12 +532,12 @@ fn bytes_of_any_kind_are_written_as_json_or_refused() {
 /// The body of an answer in pieces, which ends with `end`. The first byte of `input` says how long the pieces are.
 fn answered(input: &[u8], end: Option<HeaderMap>) -> (Bytes, Body) {
     let (&size, rest) = input.split_first().unwrap_or((&0, &[]));
-    let mut pieces = rest
+    let mut chunks = rest
         .chunks(usize::from(size).max(1))
         .map(Bytes::copy_from_slice);
-    let first = pieces.next().unwrap_or_default();
-    let frames = pieces.map(Frame::data).chain(end.map(Frame::trailers));
-    (first, Frames::body(frames.collect()))
+    let first = chunks.next().unwrap_or_default();
+    let frames = chunks.map(Frame::data).chain(end.map(Frame::trailers));
+    (first, MockBody::body(frames.collect()))
 }
 
 /// Whether the whole text is JSON. A text that broke off is not.
@@ -553,11 +553,11 @@ fn an_answer_is_valid_json_unless_it_breaks_off() {
         for descriptor in &descriptors {
             for end in [Some(holdfast_net::body::success()), None] {
                 let (first, body) = answered(input, end);
-                let Ok(body) = answer::whole_or_pieces(body, first, descriptor) else {
+                let Ok(body) = answer::unary_body(body, first, descriptor) else {
                     continue;
                 };
-                let (text, is_broken) = text_of(body).now_or_never().expect("all is there");
-                assert_eq!(is_json(&text), !is_broken, "{text}");
+                let (text, is_aborted) = collect_text(body).now_or_never().expect("all is there");
+                assert_eq!(is_json(&text), !is_aborted, "{text}");
                 given += text.len();
             }
         }
@@ -572,9 +572,9 @@ fn every_line_of_a_stream_is_valid_json() {
         let mut given = 0;
         for descriptor in &descriptors {
             let (first, body) = answered(input, Some(codec::failure(&error::STOPPED)));
-            let complaint = Complaint::default();
-            let lines = answer::Lines::new(body, first, descriptor.clone(), None, complaint);
-            let text = text_of(Body::Other(Box::pin(lines))).now_or_never();
+            let request_error = ErrorSlot::default();
+            let lines = answer::JsonLines::new(body, first, descriptor.clone(), None, request_error);
+            let text = collect_text(Body::Other(Box::pin(lines))).now_or_never();
             let (text, _) = text.expect("all is there");
             assert!(text.ends_with('\n') && text.lines().all(is_json), "{text}");
             given += text.len();
@@ -586,15 +586,15 @@ fn every_line_of_a_stream_is_valid_json() {
 #[test]
 fn requests_are_read_the_same_in_one_piece_and_in_many() {
     fuzz_unlimited("json", 20_000, |input| {
-        let taken = |piece| {
-            requests(input, piece, true)
+        let taken = |chunk| {
+            requests(input, chunk, true)
                 .now_or_never()
                 .expect("all is there")
         };
-        let (frames, complaint) = taken(input.len().max(1));
-        let (in_pieces, other_complaint) = taken(1 + input.len() % 7);
+        let (frames, request_error) = taken(input.len().max(1));
+        let (in_pieces, chunked_error) = taken(1 + input.len() % 7);
         assert_eq!(in_pieces, frames);
-        assert_eq!(other_complaint, complaint);
+        assert_eq!(chunked_error, request_error);
         frames.iter().map(Bytes::len).sum()
     });
 }
