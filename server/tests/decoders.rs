@@ -19,8 +19,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use holdfast_etcd::service::watch::Call;
-use holdfast_etcd::service::{Rpc, codec, parse_timeout};
+use holdfast_etcd::watch::Call;
+use holdfast_etcd::grpc::Rpc;
+use holdfast_etcd::grpc::codec;
+use holdfast_etcd::grpc::parse_timeout;
 use holdfast_proto::command::command::Op;
 use holdfast_proto::command::{Batch, Command};
 use holdfast_proto::etcd::etcdserverpb::compare::TargetUnion;
@@ -184,7 +186,7 @@ impl Clock for NoClock {
 #[test]
 fn watch_request_streams() {
     let machine = machine();
-    let method = holdfast_etcd::metrics::methods(&Metrics::new().registrar(), false)
+    let method = holdfast_etcd::grpc::metrics::methods(&Metrics::new().registrar(), false)
         .swap_remove(Rpc::Watch as usize);
     let identity = || watch::Identity {
         cluster_id: 7,

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast_etcd::service::error::NOT_FOR_LEARNER;
-use holdfast_etcd::service::{Status, codec};
+use holdfast_etcd::grpc::status::NOT_FOR_LEARNER;
+use holdfast_etcd::grpc::Status;
+use holdfast_etcd::grpc::codec;
 use holdfast_net::body::Body;
 use holdfast_net::listener;
 use holdfast_net::listener::{Arriving, Listeners, Peer, Serve};

@@ -8,10 +8,11 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use holdfast_etcd::metrics::{GrpcMethod, methods};
-use holdfast_etcd::service::Rpc;
-use holdfast_etcd::service::codec::Streamed;
-use holdfast_etcd::service::watch::Call;
+use holdfast_etcd::grpc::metrics::GrpcMethod;
+use holdfast_etcd::grpc::metrics::methods;
+use holdfast_etcd::grpc::Rpc;
+use holdfast_etcd::grpc::codec::Streamed;
+use holdfast_etcd::watch::Call;
 use holdfast_proto::command::command::Op;
 use holdfast_proto::command::{Batch, Command};
 use holdfast_proto::etcd::etcdserverpb::request_op::Request as TxnOp;

@@ -1,7 +1,6 @@
 //! The plain HTTP endpoints: health, version and metrics, plus access control in front of them and the JSON gateway.
 
 mod access;
-mod gateway;
 mod health;
 
 use std::sync::Arc;
@@ -11,7 +10,7 @@ use ::http::header::{ALLOW, CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use ::http::{Method, Request, Response, StatusCode};
 pub use access::AccessController;
 use bytes::Bytes;
-use gateway::Gateway;
+use crate::gateway::Gateway;
 use health::{Check, HealthState};
 use holdfast_net::body::Body;
 use holdfast_net::listener::{Arriving, Peer, Serve};
@@ -23,7 +22,8 @@ use holdfast_store::types::CallError;
 use holdfast_store::version::{ETCD_CLUSTER_VERSION, ETCD_VERSION, HOLDFAST_VERSION};
 use http_body_util::Full;
 
-use crate::service::{Service, Status};
+use crate::service::Service;
+use crate::grpc::Status;
 
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 const JSON: HeaderValue = HeaderValue::from_static("application/json");

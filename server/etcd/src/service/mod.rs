@@ -1,29 +1,8 @@
 //! The state that all services share, and the request pipeline around their handlers: metadata, authentication,
 //! authorization, decoding and metrics.
 
-mod auth;
-mod big_list;
-pub mod cluster;
-pub mod codec;
-mod defragment;
-mod election;
-mod ending;
-pub mod error;
-mod follow;
-mod frames;
-mod guard;
-mod hash;
-pub mod health;
-pub mod kv;
-mod lease;
-mod lock;
-pub mod maintenance;
-mod messages;
-mod range_stream;
-mod rpcs;
-mod snapshot;
-mod unread;
-pub mod watch;
+mod defragmenter;
+
 
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -32,13 +11,15 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use codec::ResponseStream;
-use defragment::Defragmenter;
-use ending::{LeaderLossNotifier, Cancellable};
-pub use error::Status;
-pub(crate) use frames::GrpcBody;
+use crate::grpc::codec::ResponseStream;
+use defragmenter::Defragmenter;
+use crate::grpc::cancel::LeaderLossNotifier;
+use crate::grpc::cancel::Cancellable;
+pub use crate::grpc::status::Status;
+pub(crate) use crate::grpc::body::GrpcBody;
 use futures_util::{Stream, TryStreamExt as _};
-use guard::{RegistryGuard, Privilege};
+use crate::registry_guard::RegistryGuard;
+use crate::registry_guard::Privilege;
 pub use holdfast_net::body::Body;
 use holdfast_net::listener::{Arriving, Peer, Serve};
 use holdfast_net::offload::Offload;
@@ -50,15 +31,16 @@ use holdfast_store::raft::node::{Call, Node};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Method as HttpMethod, Request, Response, Version};
 use prost::Message;
-pub use rpcs::{Rpc, AuthRule};
+pub use crate::grpc::rpc::Rpc;
+pub use crate::grpc::rpc::AuthRule;
 use tokio::sync::Semaphore;
 use tokio::sync::watch::Receiver;
 use tonic::Code;
-use unread::MemoryBudget;
+use crate::grpc::backpressure::MemoryBudget;
 
 use crate::authentication::{ConnectionAuth, Authenticator};
 use crate::http::HttpHandler;
-use crate::metrics::MethodMetrics;
+use crate::grpc::metrics::MethodMetrics;
 
 /// The Kubernetes administrators group. A certificate with this organization has full access.
 const SYSTEM_MASTERS: &str = "system:masters";
@@ -165,7 +147,7 @@ struct RequestSummary<'a> {
 impl Reply {
     /// Replies with a single message of bounded size.
     fn unary(message: &impl Message) -> Self {
-        Self::Message(Body::Message(codec::frame(message)))
+        Self::Message(Body::Message(crate::grpc::codec::frame(message)))
     }
 
     /// Replies with a stream of encoded messages, and records each in `method`.
@@ -304,8 +286,8 @@ impl Service {
     ) -> Arc<Self> {
         let node = member.node.clone();
         let methods =
-            crate::metrics::methods(&node.metrics().registrar(), options.has_extensive_metrics);
-        crate::metrics::export_range_total(&node, &methods);
+            crate::grpc::metrics::methods(&node.metrics().registrar(), options.has_extensive_metrics);
+        crate::grpc::metrics::export_range_total(&node, &methods);
         Arc::new(Self {
             member,
             node,
@@ -328,7 +310,7 @@ impl Service {
         self: &Arc<Self>,
         election_timeout: Duration,
     ) -> impl Future<Output = ()> + use<> {
-        ending::monitor_leader(Arc::downgrade(self), election_timeout)
+        crate::grpc::cancel::monitor_leader(Arc::downgrade(self), election_timeout)
     }
 
     pub(crate) async fn grpc(&self, peer: &Peer, request: Request<GrpcBody>) -> Response<Body> {
@@ -340,10 +322,10 @@ impl Service {
         let path = request.uri().path();
         let rpc = Rpc::find(path);
         if self.node.is_learner() && !rpc.is_some_and(|rpc| LEARNER_RPCS.contains(&rpc)) {
-            return codec::error_response(&error::NOT_SUPPORTED_FOR_LEARNER);
+            return crate::grpc::codec::error_response(&crate::grpc::status::NOT_SUPPORTED_FOR_LEARNER);
         }
         let Some(rpc) = rpc else {
-            return codec::error_response(&error::unknown_method(path));
+            return crate::grpc::codec::error_response(&crate::grpc::status::unknown_method(path));
         };
         // Rare calls and large futures are boxed, because every stream's task is as large as the largest arm.
         macro_rules! boxed {
@@ -352,9 +334,9 @@ impl Service {
             };
         }
         match rpc {
-            Rpc::Range => self.unary(rpc, peer, request, kv::range).await,
-            Rpc::Put => self.unary(rpc, peer, request, kv::put).await,
-            Rpc::Txn => self.unary(rpc, peer, request, kv::txn).await,
+            Rpc::Range => self.unary(rpc, peer, request, crate::kv::range).await,
+            Rpc::Put => self.unary(rpc, peer, request, crate::kv::put).await,
+            Rpc::Txn => self.unary(rpc, peer, request, crate::kv::txn).await,
             Rpc::Watch => {
                 let open = |service: &Self, body, caller| service.watch(body, peer, caller);
                 self.stream(rpc, peer, request, open).await
@@ -363,52 +345,52 @@ impl Service {
                 let open = |service: &Self, body, caller| service.keep_alive(body, peer, caller);
                 self.stream(rpc, peer, request, open).await
             }
-            Rpc::DeleteRange => boxed!(kv::delete_range),
-            Rpc::RangeStream => boxed!(kv::range_stream),
-            Rpc::Compact => boxed!(kv::compact),
-            Rpc::LeaseGrant => boxed!(lease::grant),
-            Rpc::LeaseRevoke => boxed!(lease::revoke),
-            Rpc::LeaseTimeToLive => boxed!(lease::time_to_live),
-            Rpc::LeaseLeases => boxed!(lease::leases),
-            Rpc::Lock => boxed!(lock::lock),
-            Rpc::Unlock => boxed!(lock::unlock),
-            Rpc::Campaign => boxed!(election::campaign),
-            Rpc::Proclaim => boxed!(election::proclaim),
-            Rpc::Leader => boxed!(election::leader),
-            Rpc::Observe => boxed!(election::observe),
-            Rpc::Resign => boxed!(election::resign),
-            Rpc::MemberList => boxed!(cluster::member_list),
-            Rpc::MemberAdd => boxed!(cluster::member_add),
-            Rpc::MemberRemove => boxed!(cluster::member_remove),
-            Rpc::MemberUpdate => boxed!(cluster::member_update),
-            Rpc::MemberPromote => boxed!(cluster::member_promote),
-            Rpc::Status => boxed!(maintenance::status),
-            Rpc::MoveLeader => boxed!(maintenance::move_leader),
-            Rpc::Alarm => boxed!(maintenance::alarm),
-            Rpc::Downgrade => boxed!(maintenance::downgrade),
-            Rpc::HashKV => boxed!(hash::hash_kv),
-            Rpc::Hash => boxed!(hash::hash),
-            Rpc::Defragment => boxed!(defragment::defragment),
-            Rpc::Snapshot => boxed!(snapshot::snapshot),
-            Rpc::HealthCheck => boxed!(health::check),
-            Rpc::HealthWatch => boxed!(health::watch),
-            Rpc::AuthEnable => boxed!(auth::enable),
-            Rpc::AuthDisable => boxed!(auth::disable),
-            Rpc::AuthStatus => boxed!(auth::status),
-            Rpc::Authenticate => boxed!(auth::authenticate),
-            Rpc::UserAdd => boxed!(auth::user_add),
-            Rpc::UserGet => boxed!(auth::user_get),
-            Rpc::UserList => boxed!(auth::user_list),
-            Rpc::UserDelete => boxed!(auth::user_delete),
-            Rpc::UserChangePassword => boxed!(auth::user_change_password),
-            Rpc::UserGrantRole => boxed!(auth::user_grant_role),
-            Rpc::UserRevokeRole => boxed!(auth::user_revoke_role),
-            Rpc::RoleAdd => boxed!(auth::role_add),
-            Rpc::RoleGet => boxed!(auth::role_get),
-            Rpc::RoleList => boxed!(auth::role_list),
-            Rpc::RoleDelete => boxed!(auth::role_delete),
-            Rpc::RoleGrantPermission => boxed!(auth::role_grant_permission),
-            Rpc::RoleRevokePermission => boxed!(auth::role_revoke_permission),
+            Rpc::DeleteRange => boxed!(crate::kv::delete_range),
+            Rpc::RangeStream => boxed!(crate::kv::range_stream),
+            Rpc::Compact => boxed!(crate::kv::compact),
+            Rpc::LeaseGrant => boxed!(crate::lease::grant),
+            Rpc::LeaseRevoke => boxed!(crate::lease::revoke),
+            Rpc::LeaseTimeToLive => boxed!(crate::lease::time_to_live),
+            Rpc::LeaseLeases => boxed!(crate::lease::leases),
+            Rpc::Lock => boxed!(crate::lock::lock),
+            Rpc::Unlock => boxed!(crate::lock::unlock),
+            Rpc::Campaign => boxed!(crate::election::campaign),
+            Rpc::Proclaim => boxed!(crate::election::proclaim),
+            Rpc::Leader => boxed!(crate::election::leader),
+            Rpc::Observe => boxed!(crate::election::observe),
+            Rpc::Resign => boxed!(crate::election::resign),
+            Rpc::MemberList => boxed!(crate::cluster::member_list),
+            Rpc::MemberAdd => boxed!(crate::cluster::member_add),
+            Rpc::MemberRemove => boxed!(crate::cluster::member_remove),
+            Rpc::MemberUpdate => boxed!(crate::cluster::member_update),
+            Rpc::MemberPromote => boxed!(crate::cluster::member_promote),
+            Rpc::Status => boxed!(crate::maintenance::status),
+            Rpc::MoveLeader => boxed!(crate::maintenance::move_leader),
+            Rpc::Alarm => boxed!(crate::maintenance::alarm),
+            Rpc::Downgrade => boxed!(crate::maintenance::downgrade),
+            Rpc::HashKV => boxed!(crate::maintenance::hash::hash_kv),
+            Rpc::Hash => boxed!(crate::maintenance::hash::hash),
+            Rpc::Defragment => boxed!(defragmenter::defragment),
+            Rpc::Snapshot => boxed!(crate::maintenance::snapshot::snapshot),
+            Rpc::HealthCheck => boxed!(crate::health::check),
+            Rpc::HealthWatch => boxed!(crate::health::watch),
+            Rpc::AuthEnable => boxed!(crate::auth::enable),
+            Rpc::AuthDisable => boxed!(crate::auth::disable),
+            Rpc::AuthStatus => boxed!(crate::auth::status),
+            Rpc::Authenticate => boxed!(crate::auth::authenticate),
+            Rpc::UserAdd => boxed!(crate::auth::user_add),
+            Rpc::UserGet => boxed!(crate::auth::user_get),
+            Rpc::UserList => boxed!(crate::auth::user_list),
+            Rpc::UserDelete => boxed!(crate::auth::user_delete),
+            Rpc::UserChangePassword => boxed!(crate::auth::user_change_password),
+            Rpc::UserGrantRole => boxed!(crate::auth::user_grant_role),
+            Rpc::UserRevokeRole => boxed!(crate::auth::user_revoke_role),
+            Rpc::RoleAdd => boxed!(crate::auth::role_add),
+            Rpc::RoleGet => boxed!(crate::auth::role_get),
+            Rpc::RoleList => boxed!(crate::auth::role_list),
+            Rpc::RoleDelete => boxed!(crate::auth::role_delete),
+            Rpc::RoleGrantPermission => boxed!(crate::auth::role_grant_permission),
+            Rpc::RoleRevokePermission => boxed!(crate::auth::role_revoke_permission),
         }
     }
 
@@ -432,7 +414,7 @@ impl Service {
         let method = self.method_metrics(rpc);
         let mut call = method.begin();
         let decode =
-            |(context, encoded)| Ok((context, M::decode(encoded).map_err(|_| error::MALFORMED)?));
+            |(context, encoded)| Ok((context, M::decode(encoded).map_err(|_| crate::grpc::status::MALFORMED)?));
         let reply = match self.read_request(rpc, peer, request).await.and_then(decode) {
             Ok((context, message)) => {
                 let reply = match self.authorize(rpc, &context).await {
@@ -441,8 +423,8 @@ impl Service {
                 };
                 match reply {
                     // The client's deadline has a different code than the server's timeout.
-                    Err(status) if status == error::TIMEOUT && context.is_client_deadline => {
-                        Err(error::DEADLINE_EXCEEDED)
+                    Err(status) if status == crate::grpc::status::TIMEOUT && context.is_client_deadline => {
+                        Err(crate::grpc::status::DEADLINE_EXCEEDED)
                     }
                     reply => reply,
                 }
@@ -454,12 +436,12 @@ impl Service {
             Ok(Reply::Message(body)) => {
                 call.finish(Code::Ok);
                 method.sent(sent);
-                codec::respond(body)
+                crate::grpc::codec::respond(body)
             }
-            Ok(Reply::Stream(chunks)) => codec::streaming_response(chunks, call.into_owned()),
+            Ok(Reply::Stream(chunks)) => crate::grpc::codec::streaming_response(chunks, call.into_owned()),
             Err(status) => {
                 call.finish(status.code());
-                codec::error_response(&status)
+                crate::grpc::codec::error_response(&status)
             }
         }
     }
@@ -477,7 +459,7 @@ impl Service {
         let timeout = client_timeout.map_or(server_timeout, |timeout| timeout.min(server_timeout));
         let limit = self.member.config.max_request_bytes + GRPC_OVERHEAD_BYTES;
         // The message almost always arrives with the headers, in which case no timer is needed.
-        let encoded = lazy_timeout(codec::read(request.into_body(), limit), timeout).await??;
+        let encoded = lazy_timeout(crate::grpc::codec::read(request.into_body(), limit), timeout).await??;
         let received = encoded.len();
         self.method_metrics(rpc).received(received);
         let context = Context {
@@ -530,12 +512,12 @@ impl Service {
             match name.as_str() {
                 "grpc-timeout" => timeout = value.to_str().ok().and_then(parse_timeout),
                 HAS_LEADER if value == "true" && !self.node.status().has_leader => {
-                    return Err(error::NO_LEADER);
+                    return Err(crate::grpc::status::NO_LEADER);
                 }
                 "token" => token = token.or(Some(value)),
                 "authorization" => authorization = authorization.or(Some(value)),
                 "client-api-version" if std::str::from_utf8(value.as_bytes()).is_err() => {
-                    return Err(error::INVALID_CLIENT_API_VERSION);
+                    return Err(crate::grpc::status::INVALID_CLIENT_API_VERSION);
                 }
                 _ => {}
             }
@@ -572,15 +554,15 @@ impl Service {
             Ok(opened) => opened,
             Err(status) => {
                 call.finish(status.code());
-                return codec::error_response(&status);
+                return crate::grpc::codec::error_response(&status);
             }
         };
         let call = call.into_owned();
         if timeout.is_some() || require_leader {
             let cancellable = Cancellable::new(chunks, timeout, &self.leader_loss, require_leader);
-            codec::streaming_response(cancellable, call)
+            crate::grpc::codec::streaming_response(cancellable, call)
         } else {
-            codec::streaming_response(chunks, call)
+            crate::grpc::codec::streaming_response(chunks, call)
         }
     }
 
@@ -589,14 +571,14 @@ impl Service {
         inbound: GrpcBody,
         peer: &Peer,
         caller: Caller,
-    ) -> Result<watch::Call<GrpcBody>, Status> {
+    ) -> Result<crate::watch::Call<GrpcBody>, Status> {
         let hub = self.node.hub();
         if hub.is_full() {
-            return Err(error::TOO_MANY_STREAMS);
+            return Err(crate::grpc::status::TOO_MANY_STREAMS);
         }
         let method = self.method_metrics(Rpc::Watch).clone();
         let guard = self.guard_for(peer, &caller);
-        Ok(watch::Call::new(inbound, hub, caller, method).guarded(guard))
+        Ok(crate::watch::Call::new(inbound, hub, caller, method).guarded(guard))
     }
 }
 
@@ -635,7 +617,7 @@ pub(crate) async fn lazy_timeout<F: Future>(future: F, limit: Duration) -> Resul
         Poll::Ready(output) => Ok(output),
         Poll::Pending => tokio::time::timeout(limit, future)
             .await
-            .map_err(|_| error::DEADLINE_EXCEEDED),
+            .map_err(|_| crate::grpc::status::DEADLINE_EXCEEDED),
     }
 }
 

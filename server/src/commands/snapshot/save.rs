@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
-use holdfast_etcd::service::codec;
+use holdfast_etcd::grpc::codec;
 use holdfast_net::dialer;
 use holdfast_net::dialer::{Connector as _, Dialer};
 use holdfast_net::tls::{Settings, Tls};

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_etcd::service::maintenance::told_in;
+use holdfast_etcd::maintenance::told_in;
 use holdfast_proto::etcd::etcdserverpb::{Member, StatusResponse};
 use serde_json::{Value, json};
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast_etcd::service::Rpc;
+use holdfast_etcd::grpc::Rpc;
 use holdfast_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
 use holdfast_proto::etcd::etcdserverpb::request_op::Request as Operation;
 use holdfast_proto::etcd::etcdserverpb::watch_request::RequestUnion;

@@ -10,7 +10,8 @@ use prost_reflect::MessageDescriptor;
 
 use super::encode_request;
 use super::read::ObjectScanner;
-use crate::service::{Status, error};
+use crate::grpc::Status;
+use crate::grpc::status;
 
 /// What was wrong with the requests, for the code that writes the answer.
 #[derive(Clone, Debug, Default)]
@@ -61,7 +62,7 @@ impl<B> RequestFrames<B> {
     fn next(&mut self) -> Result<Option<Bytes>, Status> {
         let Some(end) = self.end.find(&self.buffer) else {
             if self.buffer.len() > self.limit {
-                return Err(error::request_message_too_large(self.buffer.len(), self.limit));
+                return Err(status::request_message_too_large(self.buffer.len(), self.limit));
             }
             return Ok(None);
         };
@@ -109,7 +110,7 @@ where
                     if !requests.buffer.trim_ascii().is_empty() {
                         requests
                             .request_error
-                            .set(error::invalid_json(&"the last request is cut off"));
+                            .set(status::invalid_json(&"the last request is cut off"));
                     }
                 }
             }

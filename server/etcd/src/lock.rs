@@ -13,9 +13,13 @@ use holdfast_proto::etcd::etcdserverpb::{
 use holdfast_proto::etcd::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use holdfast_store::watch::end_of_prefix;
 
-use super::error::{self, Status};
-use super::follow::{self, LocalClient};
-use super::{Context, Reply, Service};
+use crate::grpc::status;
+use crate::grpc::status::Status;
+use crate::concurrency;
+use crate::concurrency::LocalClient;
+use crate::service::Context;
+use crate::service::Reply;
+use crate::service::Service;
 
 /// Handles `Lock`. Responds once the lock is acquired.
 pub(super) async fn lock(
@@ -25,15 +29,15 @@ pub(super) async fn lock(
 ) -> Result<Reply, Status> {
     let client = LocalClient::new(service, context);
     let lease = client.lease(service, request.lease).await?;
-    let key: Bytes = follow::waiter_key(&request.name, lease).into();
+    let key: Bytes = concurrency::waiter_key(&request.name, lease).into();
     let get_own_key = || RangeRequest {
         key: key.clone(),
         ..RangeRequest::default()
     };
-    let prefix = follow::prefix(&request.name);
+    let prefix = concurrency::prefix(&request.name);
     // Every member applies this transaction, so it only counts the waiters, which needs no scan.
     let count = || {
-        follow::operation(Operation::RequestRange(RangeRequest {
+        concurrency::operation(Operation::RequestRange(RangeRequest {
             key: prefix.clone().into(),
             range_end: end_of_prefix(&prefix).into(),
             count_only: true,
@@ -47,13 +51,13 @@ pub(super) async fn lock(
     };
     let enqueued = client
         .txn(TxnRequest {
-            compare: vec![follow::created_at(&key, 0)],
-            success: vec![follow::operation(Operation::RequestPut(put)), count()],
-            failure: vec![follow::operation(Operation::RequestRange(get_own_key())), count()],
+            compare: vec![concurrency::created_at(&key, 0)],
+            success: vec![concurrency::operation(Operation::RequestPut(put)), count()],
+            failure: vec![concurrency::operation(Operation::RequestRange(get_own_key())), count()],
         })
         .await?;
     let mut header = enqueued.header;
-    let created = match follow::found(&enqueued, 0).first() {
+    let created = match concurrency::found(&enqueued, 0).first() {
         Some(existing) if !enqueued.succeeded => existing.create_revision,
         _ => header.map_or(0, |header| header.revision),
     };
@@ -69,14 +73,14 @@ pub(super) async fn lock(
         // The lease may have expired in the meantime, deleting the key, and the key may have been recreated.
         let held = client
             .txn(TxnRequest {
-                compare: vec![follow::created_at(&key, created)],
-                success: vec![follow::operation(Operation::RequestRange(get_own_key()))],
+                compare: vec![concurrency::created_at(&key, created)],
+                success: vec![concurrency::operation(Operation::RequestRange(get_own_key()))],
                 failure: Vec::new(),
             })
             .await?;
         if !held.succeeded {
             waiter.keep();
-            return Err(error::SESSION_EXPIRED);
+            return Err(status::SESSION_EXPIRED);
         }
         header = held.header;
     }
@@ -91,7 +95,7 @@ pub(super) async fn unlock(
     request: UnlockRequest,
 ) -> Result<Reply, Status> {
     if request.key.is_empty() {
-        return Err(error::as_unknown(&error::EMPTY_KEY));
+        return Err(status::as_unknown(&status::EMPTY_KEY));
     }
     let delete = DeleteRangeRequest {
         key: request.key,
@@ -99,7 +103,7 @@ pub(super) async fn unlock(
     };
     let response = LocalClient::new(service, context)
         .txn(TxnRequest {
-            success: vec![follow::operation(Operation::RequestDeleteRange(delete))],
+            success: vec![concurrency::operation(Operation::RequestDeleteRange(delete))],
             ..TxnRequest::default()
         })
         .await?;
@@ -128,7 +132,7 @@ impl Drop for Waiter {
             return;
         }
         let client = self.client.for_cleanup();
-        let delete = follow::remove(&self.key, self.created);
+        let delete = concurrency::remove(&self.key, self.created);
         // The call has ended, so this runs in the background. If it fails, the key expires with its lease.
         tokio::spawn(async move {
             if let Err(error) = client.txn(delete).await {

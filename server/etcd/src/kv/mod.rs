@@ -1,5 +1,8 @@
 //! The KV service: validates requests, executes them on the node, and encodes the responses.
 
+pub(crate) mod range_stream;
+pub(crate) mod large_range;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,12 +23,18 @@ use holdfast_store::validation;
 use prost::Message;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::big_list::LargeRange;
-use super::codec::RangeSummary;
-use super::error::{self, Status};
-use super::range_stream::RangeStream;
-use super::unread::IdleTimeout;
-use super::{Context, Reply, Rpc, Service, RequestSummary, codec};
+use large_range::LargeRange;
+use crate::grpc::codec::RangeSummary;
+use crate::grpc::status;
+use crate::grpc::status::Status;
+use range_stream::RangeStream;
+use crate::grpc::backpressure::IdleTimeout;
+use crate::service::Context;
+use crate::service::Reply;
+use crate::grpc::Rpc;
+use crate::service::Service;
+use crate::service::RequestSummary;
+use crate::grpc::codec;
 
 /// The maximum cost of a read on a shard, in the units of [`holdfast_state::Reader::range_within`]: a few milliseconds.
 pub(super) const MAX_INLINE_READ_COST: u64 = 10_000;
@@ -146,7 +155,7 @@ async fn select_keys(
             .await?
             .map_err(|error| store_failure(&service.node, &error))?
             .map_err(|rejection| Status::from(&rejection))?
-            .ok_or(error::CANCELED)?;
+            .ok_or(status::CANCELED)?;
         let needed = memory_kib(selected.held_bytes);
         if needed <= kib {
             drop(memory.split((kib - needed) as usize));
@@ -166,7 +175,7 @@ async fn select_keys(
 fn memory_kib(bytes: usize) -> u32 {
     const PAGE_KIB: usize = 2048;
     let kib = u32::try_from(PAGE_KIB + bytes / 1024).unwrap_or(u32::MAX);
-    kib.min(super::RANGE_MEMORY_KIB)
+    kib.min(crate::service::RANGE_MEMORY_KIB)
 }
 
 /// Handles `RangeStream`.
@@ -259,7 +268,7 @@ pub(super) async fn txn(
         // The error reveals the number of keys, so authorize first.
         let access = Access::Txn(&request);
         service.node.permit(&context.call, access).await?;
-        return Err(error::txn_reads_too_many_keys(scanned_keys, validation::MAX_TXN_KEYS));
+        return Err(status::txn_reads_too_many_keys(scanned_keys, validation::MAX_TXN_KEYS));
     }
     let key = first_key(&request);
     let operations = request.success.len().max(request.failure.len());
@@ -317,7 +326,7 @@ async fn large_txn(
         .await?
         .map_err(|error| store_failure(&service.node, &error))?
         .map_err(|rejection| Status::from(&rejection))?
-        .ok_or(error::CANCELED)
+        .ok_or(status::CANCELED)
 }
 
 /// Handles `Compact`. With `physical`, it responds only after the compacted revisions are removed from this member's
@@ -339,7 +348,7 @@ pub(super) async fn compact(
     if physical {
         let swept = service.node.swept(revision, context.client_remaining());
         swept.await.map_err(|error| match error {
-            CallError::Timeout => error::DEADLINE_EXCEEDED,
+            CallError::Timeout => status::DEADLINE_EXCEEDED,
             other => other.into(),
         })?;
     }
@@ -360,7 +369,7 @@ async fn read_view(
     is_serializable: bool,
 ) -> Result<Arc<View>, Status> {
     if !is_serializable && service.node.is_learner() {
-        return Err(error::NOT_SUPPORTED_FOR_LEARNER);
+        return Err(status::NOT_SUPPORTED_FOR_LEARNER);
     }
     let view = service
         .node
@@ -416,11 +425,11 @@ pub(super) fn store_failure(node: &Node, error: &holdfast_state::StoreError) -> 
         "the store cannot be read: {}",
         holdfast_store::types::error_chain(error)
     ));
-    error::STORE_FAILURE
+    status::STORE_FAILURE
 }
 
 /// Reports a response that does not match its command, which is a bug in the state machine.
 pub(super) fn unexpected_response() -> Status {
     tracing::error!("a command returned a response of the wrong type");
-    error::STORE_FAILURE
+    status::STORE_FAILURE
 }

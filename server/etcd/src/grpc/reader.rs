@@ -7,8 +7,9 @@ use bytes::{Buf, BytesMut};
 use prost::Message;
 
 use super::codec::{InboundBody, PREFIX_LEN};
-use super::error::{self, Status};
-use crate::metrics::MethodMetrics;
+use super::status;
+use super::status::Status;
+use super::metrics::MethodMetrics;
 
 /// Reads messages from a request body until the client closes its side of the stream.
 pub(super) struct MessageReader<B> {
@@ -70,11 +71,11 @@ where
             return Ok(None);
         };
         if is_compressed != 0 {
-            return Err(error::COMPRESSED);
+            return Err(status::COMPRESSED);
         }
         let length = u32::from_be_bytes(*length) as usize;
         if length > self.limit {
-            return Err(error::request_message_too_large(length, self.limit));
+            return Err(status::request_message_too_large(length, self.limit));
         }
         if self.buffer.len() < PREFIX_LEN + length {
             return Ok(None);
@@ -82,6 +83,6 @@ where
         self.method.received(length);
         self.buffer.advance(PREFIX_LEN);
         let message = self.buffer.split_to(length).freeze();
-        M::decode(message).map(Some).map_err(|_| error::MALFORMED)
+        M::decode(message).map(Some).map_err(|_| status::MALFORMED)
     }
 }

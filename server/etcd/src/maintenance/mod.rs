@@ -1,5 +1,8 @@
 //! The Maintenance service: status, alarms, leadership transfer, downgrade, defragmentation, hashes and snapshots.
 
+pub(crate) mod snapshot;
+pub(crate) mod hash;
+
 use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
 use holdfast_proto::etcd::etcdserverpb::downgrade_request::DowngradeAction;
@@ -12,8 +15,12 @@ use holdfast_state::auth::Access;
 use holdfast_store::types::MoveError;
 use holdfast_store::version::{ETCD_CLUSTER_VERSION, ETCD_VERSION, HOLDFAST_VERSION};
 
-use super::error::{self, Status};
-use super::{Context, Reply, Service, kv};
+use crate::grpc::status;
+use crate::grpc::status::Status;
+use crate::service::Context;
+use crate::service::Reply;
+use crate::service::Service;
+use crate::kv;
 
 /// Handles `Status`, using only local state.
 pub(super) async fn status(
@@ -26,7 +33,7 @@ pub(super) async fn status(
     let (quota, space) = (&node.admission().quota, &node.admission().space);
     let bytes = |bytes| i64::try_from(bytes).unwrap_or(i64::MAX);
     let view = node.reader().view();
-    let no_leader = (!status.has_leader).then(|| error::NO_LEADER.message().to_owned());
+    let no_leader = (!status.has_leader).then(|| status::NO_LEADER.message().to_owned());
     let alarms = view.alarms.list(AlarmType::None as i32);
     let errors = no_leader
         .into_iter()
@@ -84,7 +91,7 @@ pub(super) async fn alarm(
             }
         }
         // Such a request crashes etcd.
-        Err(_) => return Err(error::UNKNOWN_METHOD),
+        Err(_) => return Err(status::UNKNOWN_METHOD),
     };
     kv::fill_header(service, &mut response.header);
     Ok(Reply::unary(&response))
@@ -98,9 +105,9 @@ pub(super) async fn move_leader(
 ) -> Result<Reply, Status> {
     let moved = service.node.move_leader(request.target_id).await;
     moved.map_err(|error| match error {
-        MoveError::NotLeader => error::NOT_LEADER,
-        MoveError::BadTarget => error::BAD_TRANSFEREE,
-        MoveError::TooSlow => error::LEADER_TRANSFER_TIMEOUT,
+        MoveError::NotLeader => status::NOT_LEADER,
+        MoveError::BadTarget => status::BAD_TRANSFEREE,
+        MoveError::TooSlow => status::LEADER_TRANSFER_TIMEOUT,
     })?;
     Ok(Reply::unary(&MoveLeaderResponse::default()))
 }
@@ -123,16 +130,16 @@ pub(super) async fn downgrade(
             }))
         }
         Ok(DowngradeAction::Validate | DowngradeAction::Enable) => {
-            let target = minor(&request.version).ok_or(error::BAD_DOWNGRADE_FORMAT)?;
+            let target = minor(&request.version).ok_or(status::BAD_DOWNGRADE_FORMAT)?;
             // As in etcd, the only valid target is the previous minor version.
             let is_next = cluster.is_some_and(|(major, minor)| (major, minor - 1) == target);
             Err(if is_next {
-                error::downgrade_unsupported(view.feature_level)
+                status::downgrade_unsupported(view.feature_level)
             } else {
-                error::BAD_DOWNGRADE_TARGET
+                status::BAD_DOWNGRADE_TARGET
             })
         }
-        Err(_) => Err(error::UNKNOWN_METHOD),
+        Err(_) => Err(status::UNKNOWN_METHOD),
     }
 }
 

@@ -18,9 +18,16 @@ use holdfast_state::auth::Access;
 use holdfast_store::watch::{KeyRange, end_of_prefix};
 use tokio::sync::mpsc;
 
-use super::error::{self, Status};
-use super::follow::{self, LocalClient, Watcher};
-use super::{Context, Reply, Rpc, Service, codec};
+use crate::grpc::status;
+use crate::grpc::status::Status;
+use crate::concurrency;
+use crate::concurrency::LocalClient;
+use crate::concurrency::Watcher;
+use crate::service::Context;
+use crate::service::Reply;
+use crate::grpc::Rpc;
+use crate::service::Service;
+use crate::grpc::codec;
 
 /// The number of `Observe` responses buffered for a slow client.
 const OBSERVE_BUFFER: usize = 16;
@@ -33,7 +40,7 @@ pub(super) async fn campaign(
 ) -> Result<Reply, Status> {
     let client = LocalClient::new(service, context);
     let lease = client.lease(service, request.lease).await?;
-    let key: Bytes = follow::waiter_key(&request.name, lease).into();
+    let key: Bytes = concurrency::waiter_key(&request.name, lease).into();
     let put = PutRequest {
         key: key.clone(),
         value: request.value.clone(),
@@ -56,13 +63,13 @@ pub(super) async fn campaign(
     };
     let enqueued = client
         .txn(TxnRequest {
-            compare: vec![follow::created_at(&key, 0)],
-            success: vec![follow::operation(Operation::RequestPut(put))],
-            failure: vec![follow::operation(Operation::RequestRange(get_own_key))],
+            compare: vec![concurrency::created_at(&key, 0)],
+            success: vec![concurrency::operation(Operation::RequestPut(put))],
+            failure: vec![concurrency::operation(Operation::RequestRange(get_own_key))],
         })
         .await?;
     leader.rev = enqueued.header.map_or(0, |header| header.revision);
-    if let Some(existing) = follow::response(&enqueued, 0).first() {
+    if let Some(existing) = concurrency::response(&enqueued, 0).first() {
         leader.rev = existing.create_revision;
         candidacy.leader = Some(leader.clone());
         if existing.value != request.value {
@@ -71,17 +78,17 @@ pub(super) async fn campaign(
     }
     candidacy.leader = Some(leader.clone());
     client
-        .wait_for_predecessors(&follow::prefix(&request.name), leader.rev)
+        .wait_for_predecessors(&concurrency::prefix(&request.name), leader.rev)
         .await?;
     let held = client
         .txn(TxnRequest {
-            compare: vec![follow::created_at(&leader.key, leader.rev)],
+            compare: vec![concurrency::created_at(&leader.key, leader.rev)],
             ..TxnRequest::default()
         })
         .await?;
     candidacy.leader = None;
     if !held.succeeded {
-        return Err(error::ELECTION_SESSION_EXPIRED);
+        return Err(status::ELECTION_SESSION_EXPIRED);
     }
     Ok(Reply::unary(&CampaignResponse {
         header: enqueued.header,
@@ -95,7 +102,7 @@ pub(super) async fn proclaim(
     context: &Context,
     request: ProclaimRequest,
 ) -> Result<Reply, Status> {
-    let leader = request.leader.ok_or(error::MISSING_LEADER_KEY)?;
+    let leader = request.leader.ok_or(status::MISSING_LEADER_KEY)?;
     let client = LocalClient::new(service, context);
     let header = update_value(&client, &leader, request.value).await?;
     Ok(Reply::unary(&ProclaimResponse { header }))
@@ -115,15 +122,15 @@ async fn update_value(
     };
     let response = client
         .txn(TxnRequest {
-            compare: vec![follow::created_at(&leader.key, leader.rev)],
-            success: vec![follow::operation(Operation::RequestPut(put))],
+            compare: vec![concurrency::created_at(&leader.key, leader.rev)],
+            success: vec![concurrency::operation(Operation::RequestPut(put))],
             failure: Vec::new(),
         })
         .await?;
     if response.succeeded {
         Ok(response.header)
     } else {
-        Err(error::ELECTION_NOT_LEADER)
+        Err(status::ELECTION_NOT_LEADER)
     }
 }
 
@@ -135,9 +142,9 @@ pub(super) async fn leader(
 ) -> Result<Reply, Status> {
     let client = LocalClient::new(service, context);
     let response = client
-        .range(&follow::first_created(&follow::prefix(&request.name)))
+        .range(&concurrency::first_created(&concurrency::prefix(&request.name)))
         .await?;
-    let kv = response.kvs.into_iter().next().ok_or(error::ELECTION_NO_LEADER)?;
+    let kv = response.kvs.into_iter().next().ok_or(status::ELECTION_NO_LEADER)?;
     Ok(Reply::unary(&LeaderResponse {
         header: response.header,
         kv: Some(kv),
@@ -150,9 +157,9 @@ pub(super) async fn resign(
     context: &Context,
     request: ResignRequest,
 ) -> Result<Reply, Status> {
-    let leader = request.leader.ok_or(error::MISSING_LEADER_KEY)?;
+    let leader = request.leader.ok_or(status::MISSING_LEADER_KEY)?;
     let client = LocalClient::new(service, context);
-    let resigned = client.txn(follow::remove(&leader.key, leader.rev)).await?;
+    let resigned = client.txn(concurrency::remove(&leader.key, leader.rev)).await?;
     let header = resigned.header;
     Ok(Reply::unary(&ResignResponse { header }))
 }
@@ -171,7 +178,7 @@ impl Drop for Candidacy {
         let client = self.client.for_cleanup();
         // The call has ended, so this runs in the background. If it fails, the key expires with its lease.
         tokio::spawn(async move {
-            let resigned = client.txn(follow::remove(&leader.key, leader.rev)).await;
+            let resigned = client.txn(concurrency::remove(&leader.key, leader.rev)).await;
             if let Err(error) = resigned {
                 tracing::debug!(
                     reason = error.message(),
@@ -190,7 +197,7 @@ pub(super) async fn observe(
 ) -> Result<Reply, Status> {
     let client = LocalClient::new(service, context);
     let (updates, mut receiver) = mpsc::channel::<Update>(OBSERVE_BUFFER);
-    let prefix = follow::prefix(&request.name);
+    let prefix = concurrency::prefix(&request.name);
     let method = service.method_metrics(Rpc::Observe);
     // As in etcd, a caller without read permission gets an empty stream.
     let end = end_of_prefix(&prefix);
@@ -209,9 +216,9 @@ pub(super) async fn observe(
             let _ = updates.send(Err(status)).await;
         }
     });
-    let (guard, guarded) = (context.guard.clone(), follow::prefix(&request.name));
+    let (guard, guarded) = (context.guard.clone(), concurrency::prefix(&request.name));
     let messages = stream::poll_fn(move |context| {
-        let updates = ready!(receiver.poll_recv(context)).unwrap_or(Err(error::STOPPED));
+        let updates = ready!(receiver.poll_recv(context)).unwrap_or(Err(status::STOPPED));
         // The guard may have become active since the stream was opened.
         let updates = guard.check_read(&guarded, &end).and(updates);
         Poll::Ready(Some(updates.map(|response| codec::frame(&response))))
@@ -225,7 +232,7 @@ type Update = Result<LeaderResponse, Status>;
 async fn send_updates(client: &LocalClient, prefix: &[u8], updates: &mpsc::Sender<Update>) -> Result<(), Status> {
     let end = end_of_prefix(prefix);
     loop {
-        let response = client.range(&follow::first_created(prefix)).await?;
+        let response = client.range(&concurrency::first_created(prefix)).await?;
         let mut header = response.header.unwrap_or_default();
         let kv = match response.kvs.into_iter().next() {
             Some(kv) => kv,
@@ -248,7 +255,7 @@ async fn send_updates(client: &LocalClient, prefix: &[u8], updates: &mpsc::Sende
         let mut watcher = Watcher::new(client, range, from);
         'leader: while let Some(batch) = client.with_deadline(watcher.next()).await?? {
             for event in batch.events {
-                if follow::is_delete(&event) {
+                if concurrency::is_delete(&event) {
                     break 'leader;
                 }
                 if let Some(kv) = event.kv {
@@ -268,7 +275,7 @@ async fn send(
         header: Some(header),
         kv: Some(kv),
     };
-    updates.send(Ok(response)).await.map_err(|_| error::CANCELED)
+    updates.send(Ok(response)).await.map_err(|_| status::CANCELED)
 }
 
 /// Returns the first put event, or `None` if a compaction canceled the watcher.
@@ -280,7 +287,7 @@ async fn first_put(
         let mut puts = batch
             .events
             .into_iter()
-            .filter(|event| !follow::is_delete(event));
+            .filter(|event| !concurrency::is_delete(event));
         if let Some(kv) = puts.next().and_then(|event| event.kv) {
             return Ok(Some((batch.header, kv)));
         }

@@ -14,10 +14,11 @@ use tokio::time::{Instant, Sleep, sleep_until};
 use tonic::Code;
 
 use super::check_status;
-use super::requests::ErrorSlot;
+use super::request::ErrorSlot;
 use super::write::{self, Malformed, Writer};
-use crate::service::codec::PREFIX_LEN;
-use crate::service::{Status, error};
+use crate::grpc::codec::PREFIX_LEN;
+use crate::grpc::Status;
+use crate::grpc::status;
 
 /// Writes an error as etcd's gateway does; it never has details.
 pub(super) fn put_error(status: &Status, json: &mut Vec<u8>) {
@@ -57,7 +58,7 @@ pub(super) fn unary_body(
 
 fn conversion_failure(error: &Malformed) -> Status {
     tracing::error!(%error, "the JSON gateway cannot write an answer; please report this");
-    error::STORE_FAILURE
+    status::STORE_FAILURE
 }
 
 /// A long answer, written as its pieces come. If the answer ends too early, the body breaks off, because the status was
@@ -216,7 +217,7 @@ impl http_body::Body for JsonLines {
                 && deadline.as_mut().poll(context).is_ready()
             {
                 lines.is_finished = true;
-                return line(error_line(&error::DEADLINE_EXCEEDED));
+                return line(error_line(&status::DEADLINE_EXCEEDED));
             }
             // The body reads the requests, too, and so may find an invalid one.
             let polled = Pin::new(&mut lines.body).poll_frame(context);
@@ -228,7 +229,7 @@ impl http_body::Body for JsonLines {
                 None => lines.is_finished = true,
                 Some(Err(BrokenOff)) => {
                     lines.is_finished = true;
-                    return line(error_line(&error::STORE_FAILURE));
+                    return line(error_line(&status::STORE_FAILURE));
                 }
                 Some(Ok(frame)) => match frame.into_data() {
                     Ok(data) => lines.buffer.extend_from_slice(&data),

@@ -13,9 +13,11 @@ use holdfast_state::SelectedKeys;
 use holdfast_store::raft::node::Node;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::codec::{RangeEncoder, ResponseStream, RangeSummary};
-use super::error::Status;
-use super::kv::store_failure;
+use crate::grpc::codec::RangeEncoder;
+use crate::grpc::codec::ResponseStream;
+use crate::grpc::codec::RangeSummary;
+use crate::grpc::status::Status;
+use super::store_failure;
 
 /// The unsent part of a response.
 pub(super) struct LargeRange {

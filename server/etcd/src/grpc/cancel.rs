@@ -9,8 +9,9 @@ use bytes::Bytes;
 use futures_util::Stream;
 use tokio::sync::watch;
 
-use super::Service;
-use super::error::{self, Status};
+use crate::service::Service;
+use super::status;
+use super::status::Status;
 
 /// The number of consecutive checks without a leader after which streams are canceled.
 const MAX_NO_LEADER_CHECKS: u32 = 3;
@@ -45,7 +46,7 @@ impl<S> Cancellable<S> {
             if let Some(mut leader_lost) = leader_lost
                 && leader_lost.changed().await.is_ok()
             {
-                return error::NO_LEADER;
+                return status::NO_LEADER;
             }
             std::future::pending().await
         };
@@ -53,7 +54,7 @@ impl<S> Cancellable<S> {
             match timeout {
                 Some(timeout) => tokio::time::timeout(timeout, leader_lost)
                     .await
-                    .unwrap_or(error::DEADLINE_EXCEEDED),
+                    .unwrap_or(status::DEADLINE_EXCEEDED),
                 None => leader_lost.await,
             }
         };

@@ -9,7 +9,7 @@ use holdfast_store::raft::node::Node;
 use prometheus::{Histogram, IntCounter};
 use tonic::Code;
 
-use crate::service::Rpc;
+use super::Rpc;
 
 /// The names of the status codes, indexed by code.
 const CODES: [&str; 17] = [

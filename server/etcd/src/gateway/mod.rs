@@ -3,9 +3,9 @@
 //! Each request becomes a gRPC call, which is handled like one from the wire, and the answer becomes JSON. So checks,
 //! limits, deadlines, errors and counters are those of gRPC. Calls that come by gRPC do not pass through here.
 
-mod answer;
+mod request;
+mod response;
 mod read;
-mod requests;
 mod write;
 
 use std::collections::HashMap;
@@ -22,12 +22,22 @@ use http_body::{Body as _, Frame};
 use http_body_util::{BodyExt, Full};
 use prost::Message as _;
 use prost_reflect::{DescriptorPool, MessageDescriptor};
-use requests::{ErrorSlot, RequestFrames};
+use request::ErrorSlot;
+use request::RequestFrames;
 use tokio::time::{Instant, timeout_at};
 use tonic::Code;
 
-use crate::service::codec::{InboundBody, PREFIX_LEN, put_prefix};
-use crate::service::{GrpcBody, GRPC_OVERHEAD_BYTES, Rpc, Service, Status, error, parse_timeout, lazy_timeout};
+use crate::grpc::codec::InboundBody;
+use crate::grpc::codec::PREFIX_LEN;
+use crate::grpc::codec::put_prefix;
+use crate::grpc::GrpcBody;
+use crate::service::GRPC_OVERHEAD_BYTES;
+use crate::grpc::Rpc;
+use crate::service::Service;
+use crate::grpc::Status;
+use crate::grpc::status;
+use crate::grpc::parse_timeout;
+use crate::grpc::lazy_timeout;
 
 /// How much longer than the longest message its JSON may be: base64 takes a third more, names and blanks the rest.
 const JSON_SIZE_FACTOR: usize = 2;
@@ -98,8 +108,8 @@ impl Gateway {
     ) -> Response<Body> {
         let route = route_path(request.uri().path()).and_then(|path| self.routes.get(path));
         let response = match route {
-            None => Err(error::NO_ROUTE),
-            Some(_) if request.method() != Method::POST => Err(error::METHOD_NOT_ALLOWED),
+            None => Err(status::NO_ROUTE),
+            Some(_) if request.method() != Method::POST => Err(status::METHOD_NOT_ALLOWED),
             Some(route) => Box::pin(route.respond(service, peer, request)).await,
         };
         response.unwrap_or_else(|status| error_response(&status))
@@ -163,10 +173,10 @@ impl Route {
         request_error: ErrorSlot,
     ) -> Result<Response<Body>, Status> {
         let body: Body = if self.is_server_streaming {
-            let lines = answer::JsonLines::new(body, first, self.answer.clone(), deadline, request_error);
+            let lines = response::JsonLines::new(body, first, self.answer.clone(), deadline, request_error);
             Body::Other(Box::pin(lines))
         } else {
-            answer::unary_body(body, first, &self.answer)?
+            response::unary_body(body, first, &self.answer)?
         };
         let mut response = Response::new(body);
         let headers = response.headers_mut();
@@ -201,7 +211,7 @@ async fn await_start(
         }
     });
     let first = first.await?.transpose();
-    let first = first.map_err(|BrokenOff| error::STORE_FAILURE)?;
+    let first = first.map_err(|BrokenOff| status::STORE_FAILURE)?;
     let first = match first.map(Frame::into_data) {
         Some(Ok(data)) => data,
         Some(Err(frame)) => {
@@ -224,7 +234,7 @@ async fn with_deadline<T>(
         Some(deadline) if deadline <= Instant::now() => None,
         Some(deadline) => timeout_at(deadline, call).await.ok(),
     };
-    reply.unwrap_or(Err(error::DEADLINE_EXCEEDED))
+    reply.unwrap_or(Err(status::DEADLINE_EXCEEDED))
 }
 
 /// Until when the client waits, if it has said so. Not every method looks at this: a gRPC client goes away by itself.
@@ -240,7 +250,7 @@ fn metadata(headers: &HeaderMap) -> Result<HeaderMap, Status> {
         if name == GRPC_TIMEOUT {
             let text = value.to_str().unwrap_or_default();
             if parse_timeout(text).is_none() {
-                return Err(error::invalid_timeout(text));
+                return Err(status::invalid_timeout(text));
             }
             metadata.insert(name.clone(), value.clone());
         } else if name == AUTHORIZATION {
@@ -264,7 +274,7 @@ async fn read_all(mut body: Arriving, limit: usize) -> Result<Bytes, Status> {
         if let Ok(data) = frame?.into_data() {
             length += data.len();
             if length > limit {
-                return Err(error::request_message_too_large(length, limit));
+                return Err(status::request_message_too_large(length, limit));
             }
             chunks.push(data);
         }
@@ -274,7 +284,7 @@ async fn read_all(mut body: Arriving, limit: usize) -> Result<Bytes, Status> {
 
 /// The first JSON value as a gRPC message with its prefix.
 fn encode_request(descriptor: &MessageDescriptor, json: &[u8]) -> Result<Bytes, Status> {
-    let message = read::message(descriptor, json).map_err(|error| error::invalid_json(&error))?;
+    let message = read::message(descriptor, json).map_err(|error| status::invalid_json(&error))?;
     let length = message.encoded_len();
     let mut frame = BytesMut::with_capacity(PREFIX_LEN + length);
     put_prefix(&mut frame, length);
@@ -295,7 +305,7 @@ fn check_status(headers: &HeaderMap) -> Result<(), Status> {
 /// An error as etcd's gateway writes it.
 fn error_response(status: &Status) -> Response<Body> {
     let mut json = Vec::new();
-    answer::put_error(status, &mut json);
+    response::put_error(status, &mut json);
     let mut response = json_error(status, json);
     if status.code() == Code::Unauthenticated {
         response
@@ -307,7 +317,7 @@ fn error_response(status: &Status) -> Response<Body> {
 
 /// The error of a stream that has sent nothing yet: its only line.
 fn stream_error_response(status: &Status) -> Response<Body> {
-    json_error(status, answer::error_line(status))
+    json_error(status, response::error_line(status))
 }
 
 fn json_error(status: &Status, json: Vec<u8>) -> Response<Body> {

@@ -13,11 +13,17 @@ use holdfast_proto::etcd::etcdserverpb::RangeRequest;
 use holdfast_state::{Reader, Record, RequestError, StoreError, View};
 use holdfast_store::raft::node::Node;
 
-use super::codec::{RangeEncoder, ResponseStream, RangeSummary};
-use super::error::{self, Status};
-use super::kv::{MAX_INLINE_READ_COST, store_failure};
-use super::{Context, Rpc, Service};
-use crate::metrics::MethodMetrics;
+use crate::grpc::codec::RangeEncoder;
+use crate::grpc::codec::ResponseStream;
+use crate::grpc::codec::RangeSummary;
+use crate::grpc::status;
+use crate::grpc::status::Status;
+use super::MAX_INLINE_READ_COST;
+use super::store_failure;
+use crate::service::Context;
+use crate::grpc::Rpc;
+use crate::service::Service;
+use crate::grpc::metrics::MethodMetrics;
 
 /// The maximum number of keys per page, which matters if the values are very small.
 const MAX_PAGE_KEYS: usize = 10_000;
@@ -61,7 +67,7 @@ impl RangeStream {
                     Pages::new(&reader, view, request, u64::MAX, &|| wanted.holds())
                 };
                 let counted = offload.run(Some(context.remaining()), count).await?;
-                into_status(&node, counted)?.ok_or(error::CANCELED)?
+                into_status(&node, counted)?.ok_or(status::CANCELED)?
             }
         };
         let summary = RangeSummary {
@@ -112,7 +118,7 @@ impl RangeStream {
                 (pages, records)
             });
             let (pages, records) = read.await?;
-            let records = into_status(&self.node, records)?.ok_or(error::CANCELED)?;
+            let records = into_status(&self.node, records)?.ok_or(status::CANCELED)?;
             self.send(pages, records)?;
         }
     }

@@ -13,8 +13,10 @@ use holdfast_state::Reader;
 use holdfast_state::mvcc::range::Selection;
 use holdfast_store::auth::registry_guard::{Enforcement, SIGNING_KEY, WatchRule};
 
-use super::error::{self, Status};
-use super::{Rpc, AuthRule};
+use crate::grpc::status;
+use crate::grpc::status::Status;
+use crate::grpc::Rpc;
+use crate::grpc::AuthRule;
 
 /// The half-open key range in which the Kubernetes API stores its objects.
 const REGISTRY_RANGE: [&[u8]; 2] = [b"/registry/", b"/registry0"];
@@ -110,20 +112,20 @@ impl RegistryGuard {
 
     /// Checks that a key may be written.
     pub(super) fn check_put(&self, key: &[u8]) -> Result<(), Status> {
-        self.deny_if(key.starts_with(REGISTRY_RANGE[0]), error::REGISTRY_WRITE_DENIED)
+        self.deny_if(key.starts_with(REGISTRY_RANGE[0]), status::REGISTRY_WRITE_DENIED)
     }
 
     /// Checks that a range may be deleted.
     pub(super) fn check_delete(&self, request: &DeleteRangeRequest) -> Result<(), Status> {
         self.deny_if(
             overlaps_registry(&request.key, &request.range_end),
-            error::REGISTRY_WRITE_DENIED,
+            status::REGISTRY_WRITE_DENIED,
         )
     }
 
     /// Checks that a lease may be granted, kept alive or revoked.
     pub(super) fn check_lease(&self, id: i64) -> Result<(), Status> {
-        self.deny_if(id < 0, error::REGISTRY_LEASE_DENIED)
+        self.deny_if(id < 0, status::REGISTRY_LEASE_DENIED)
     }
 
     /// Checks the comparisons and both branches of a transaction.
@@ -148,8 +150,8 @@ impl RegistryGuard {
 
     fn require(&self, required: Privilege) -> Result<(), Status> {
         let error = match self.privilege {
-            Privilege::Anonymous => error::REGISTRY_READ_DENIED,
-            Privilege::Authenticated | Privilege::Admin => error::ADMIN_REQUIRED,
+            Privilege::Anonymous => status::REGISTRY_READ_DENIED,
+            Privilege::Authenticated | Privilege::Admin => status::ADMIN_REQUIRED,
         };
         self.deny_if(self.privilege < required, error)
     }

@@ -22,9 +22,12 @@ use holdfast_store::raft::node::{Call, Node};
 use holdfast_store::types::CallError;
 use holdfast_store::watch::{Create, End, KeyRange, Listener, Told, end_of_prefix};
 
-use super::error::{self, Status};
-use super::guard::RegistryGuard;
-use super::{Context, Service, kv};
+use crate::grpc::status;
+use crate::grpc::status::Status;
+use crate::registry_guard::RegistryGuard;
+use crate::service::Context;
+use crate::service::Service;
+use crate::kv;
 
 /// The TTL in seconds of the lease that is granted for a caller without one, as in etcd.
 const DEFAULT_SESSION_TTL: i64 = 60;
@@ -106,7 +109,7 @@ impl LocalClient {
         self.guard.check_read(&request.key, &request.range_end)?;
         let output = result
             .map_err(|error| kv::store_failure(&self.node, &error))?
-            .map_err(|rejection| error::as_unknown(&Status::from(&rejection)))?;
+            .map_err(|rejection| status::as_unknown(&Status::from(&rejection)))?;
         Ok(RangeResponse {
             header: Some(self.node.header(revision)),
             kvs: output.records.iter().map(Record::to_key_value).collect(),
@@ -141,7 +144,7 @@ impl LocalClient {
         let granted = service.grant_lease(&self.call(), request).await;
         granted
             .map(|granted| granted.id)
-            .map_err(|status| error::as_unknown(&status))
+            .map_err(|status| status::as_unknown(&status))
     }
 
     /// Waits until no key with the prefix was created before the revision `created`.
@@ -174,13 +177,13 @@ impl LocalClient {
         };
         tokio::time::timeout_at(deadline.into(), future)
             .await
-            .map_err(|_| error::DEADLINE_EXCEEDED)
+            .map_err(|_| status::DEADLINE_EXCEEDED)
     }
 }
 
 /// Converts an error the way etcd's Lock and Election services pass it on.
 fn call_error(error: CallError) -> Status {
-    error::as_unknown(&Status::from(error))
+    status::as_unknown(&Status::from(error))
 }
 
 /// Builds a request for the key with the lowest create revision under `prefix`.
@@ -306,8 +309,8 @@ impl Watcher {
                 }
                 Ok(Told::Progress(_)) => {}
                 Ok(Told::Compacted(_) | Told::Ended) => return Ok(None),
-                Err(End::Stopped) => return Err(error::STOPPED),
-                Err(End::Fault) => return Err(error::STORE_FAILURE),
+                Err(End::Stopped) => return Err(status::STOPPED),
+                Err(End::Fault) => return Err(status::STORE_FAILURE),
             }
         }
     }

@@ -12,7 +12,7 @@ use holdfast_testkit::fuzz::fuzz_unlimited;
 use prost_reflect::{DescriptorPool, DynamicMessage};
 
 use super::*;
-use crate::service::codec;
+use crate::grpc::codec;
 
 fn pool() -> DescriptorPool {
     static POOL: LazyLock<DescriptorPool> =

@@ -21,11 +21,13 @@ use holdfast_store::watch::{
 use prost::Message;
 use prost::encoding::{encode_varint, encoded_len_varint};
 
-use super::codec::{self, InboundBody};
-use super::error::{self, Status};
-use super::guard::RegistryGuard;
-use super::messages::MessageReader;
-use crate::metrics::MethodMetrics;
+use crate::grpc::codec;
+use crate::grpc::codec::InboundBody;
+use crate::grpc::status;
+use crate::grpc::status::Status;
+use crate::registry_guard::RegistryGuard;
+use crate::grpc::reader::MessageReader;
+use crate::grpc::metrics::MethodMetrics;
 
 /// A data frame is closed once it is this long.
 const FRAME_BYTES: usize = 64 * 1024;
@@ -208,8 +210,8 @@ where
                 (Taken::Items, _) => continue,
                 (_, Some(status)) => status.clone(),
                 (Taken::Nothing, None) => return Poll::Pending,
-                (Taken::End(End::Stopped), None) => error::STOPPED,
-                (Taken::End(End::Fault), None) => error::STORE_FAILURE,
+                (Taken::End(End::Stopped), None) => status::STOPPED,
+                (Taken::End(End::Fault), None) => status::STORE_FAILURE,
             };
             return Poll::Ready(Some(Err(status)));
         }
@@ -282,7 +284,7 @@ fn response(identity: &Identity, notice: &holdfast_store::watch::Notice) -> Watc
         NoticeKind::Refused(reason) => {
             response.created = true;
             response.canceled = true;
-            response.cancel_reason = error::watch_rejected_reason(reason).to_owned();
+            response.cancel_reason = status::watch_rejected_reason(reason).to_owned();
         }
         NoticeKind::Canceled => response.canceled = true,
         NoticeKind::Compacted(revision) => {
@@ -291,7 +293,7 @@ fn response(identity: &Identity, notice: &holdfast_store::watch::Notice) -> Watc
         }
         NoticeKind::Forbidden(denial) => {
             response.canceled = true;
-            response.cancel_reason = error::watch_denied_reason(denial).to_owned();
+            response.cancel_reason = status::watch_denied_reason(denial).to_owned();
         }
         NoticeKind::Progress => {}
     }

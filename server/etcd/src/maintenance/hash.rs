@@ -4,9 +4,13 @@ use holdfast_proto::etcd::etcdserverpb::{
     HashKvRequest, HashKvResponse, HashRequest, HashResponse,
 };
 
-use super::error::{self, Status};
-use super::kv::store_failure;
-use super::{Context, Reply, Service, RequestSummary};
+use crate::grpc::status;
+use crate::grpc::status::Status;
+use crate::kv::store_failure;
+use crate::service::Context;
+use crate::service::Reply;
+use crate::service::Service;
+use crate::service::RequestSummary;
 
 /// Handles `HashKV`. The hash equals the one that etcd computes for the same data.
 pub(super) async fn hash_kv(
@@ -26,7 +30,7 @@ pub(super) async fn hash_kv(
     let hash = hashed
         .map_err(|error| store_failure(&service.node, &error))?
         .map_err(|rejection| Status::from(&rejection))?
-        .ok_or(error::CANCELED)?;
+        .ok_or(status::CANCELED)?;
     let response = HashKvResponse {
         header: Some(service.node.header(revision.max(hash.revision))),
         hash: hash.hash,
@@ -55,7 +59,7 @@ pub(super) async fn hash(
         .await?;
     let hash = hashed
         .map_err(|error| store_failure(&service.node, &error))?
-        .ok_or(error::CANCELED)?;
+        .ok_or(status::CANCELED)?;
     let response = HashResponse {
         header: Some(service.node.header(revision)),
         hash,

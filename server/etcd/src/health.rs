@@ -6,8 +6,13 @@ use futures_util::{StreamExt as _, stream};
 use holdfast_proto::health::health_check_response::ServingStatus;
 use holdfast_proto::health::{HealthCheckRequest, HealthCheckResponse};
 
-use super::error::{self, Status};
-use super::{Context, Reply, Rpc, Service, codec};
+use crate::grpc::status;
+use crate::grpc::status::Status;
+use crate::service::Context;
+use crate::service::Reply;
+use crate::grpc::Rpc;
+use crate::service::Service;
+use crate::grpc::codec;
 
 /// Handles `Check`.
 pub(super) async fn check(
@@ -16,7 +21,7 @@ pub(super) async fn check(
     request: HealthCheckRequest,
 ) -> Result<Reply, Status> {
     if !request.service.is_empty() {
-        return Err(error::UNKNOWN_SERVICE);
+        return Err(status::UNKNOWN_SERVICE);
     }
     let is_stopping = *service.stopping.borrow();
     Ok(Reply::unary(&message(if is_stopping {
@@ -50,7 +55,7 @@ pub(super) async fn watch(
     };
     let statuses = stream::once(ready(first)).chain(stream::once(last));
     let messages = statuses.map(|status| Ok(codec::frame(&message(status))));
-    let end = stream::once(ready(Err(error::STOPPED)));
+    let end = stream::once(ready(Err(status::STOPPED)));
     let method = service.method_metrics(Rpc::HealthWatch);
     Ok(Reply::streaming(method, messages.chain(end)))
 }

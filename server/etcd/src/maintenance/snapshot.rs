@@ -20,9 +20,14 @@ use holdfast_store::version::ETCD_CLUSTER_VERSION;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc::{Sender, channel};
 
-use super::error::{self, Status};
-use super::kv::store_failure;
-use super::{Context, Reply, Rpc, Service, codec};
+use crate::grpc::status;
+use crate::grpc::status::Status;
+use crate::kv::store_failure;
+use crate::service::Context;
+use crate::service::Reply;
+use crate::grpc::Rpc;
+use crate::service::Service;
+use crate::grpc::codec;
 
 /// The number of file bytes per message, as in etcd.
 const BLOB_BYTES: usize = 32 * 1024;
@@ -41,7 +46,7 @@ pub(super) async fn snapshot(
 ) -> Result<Reply, Status> {
     // Reject the call instead of queueing it, which would look like a hang to the client.
     let permit = service.snapshots.clone().try_acquire_owned();
-    let permit = permit.map_err(|_| error::TOO_MANY_REQUESTS)?;
+    let permit = permit.map_err(|_| status::TOO_MANY_REQUESTS)?;
     let (chunks, mut received) = channel::<Chunk>(CHANNEL_CAPACITY);
     let member = service.member.clone();
     tokio::task::spawn_blocking(move || {
@@ -55,7 +60,7 @@ pub(super) async fn snapshot(
     });
     let messages = stream::poll_fn(move |context| {
         // If the thread exited without a result, it panicked, and the panic was logged.
-        let chunk = ready!(received.poll_recv(context)).unwrap_or(Err(error::STORE_FAILURE));
+        let chunk = ready!(received.poll_recv(context)).unwrap_or(Err(status::STORE_FAILURE));
         Poll::Ready(chunk.transpose())
     });
     let method = service.method_metrics(Rpc::Snapshot);
@@ -66,7 +71,7 @@ fn export_and_send(member: &MemberHandle, chunks: &Sender<Chunk>) -> Result<(), 
     let dir = &member.temp_dir();
     let started = Instant::now();
     let failed = |error: std::io::Error| {
-        error::snapshot_failed(&format!(
+        status::snapshot_failed(&format!(
             "cannot use a file in {}: {error}",
             dir.display()
         ))
@@ -130,6 +135,6 @@ fn export_failed(node: &Node, error: ExportError) -> Status {
         ExportError::Store(error @ (StoreError::Corrupt { .. } | StoreError::Engine { .. })) => {
             store_failure(node, &error)
         }
-        error => error::snapshot_failed(&error.to_string()),
+        error => status::snapshot_failed(&error.to_string()),
     }
 }

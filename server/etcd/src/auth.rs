@@ -21,8 +21,12 @@ use holdfast_store::auth::{Caller, new_token};
 use holdfast_store::raft::node::Call;
 use holdfast_store::types::CallError;
 
-use super::error::{self, Status};
-use super::{Context, Reply, Service, kv};
+use crate::grpc::status;
+use crate::grpc::status::Status;
+use crate::service::Context;
+use crate::service::Reply;
+use crate::service::Service;
+use crate::kv;
 use crate::authentication::{TokenProvider, unix_time};
 
 /// bcrypt ignores everything beyond this length.
@@ -111,7 +115,7 @@ pub(super) async fn user_change_password(
 
 async fn hashed(service: &Service, context: &Context, password: String) -> Result<String, Status> {
     if password.len() > MAX_PASSWORD_BYTES {
-        return Err(error::PASSWORD_TOO_LONG);
+        return Err(status::PASSWORD_TOO_LONG);
     }
     let hashed = service.authenticator.password_hasher.hash(context.peer, password);
     Ok(hashed.await?)
@@ -166,10 +170,10 @@ pub(super) async fn authenticate(
             let token = signer.sign(&name, revision, unix_time(node));
             return Ok(Reply::unary(&AuthenticateResponse {
                 header: Some(node.header(state)),
-                token: token.ok_or(error::VERIFY_ONLY_KEY)?,
+                token: token.ok_or(status::VERIFY_ONLY_KEY)?,
             }));
         }
-        let (token, hash) = new_token().ok_or(error::RNG_FAILURE)?;
+        let (token, hash) = new_token().ok_or(status::RNG_FAILURE)?;
         // Use a fresh timeout: waiting for password verification may have used up the request's.
         let timeout = service.member.config.request_timeout;
         let call = Call::of(Caller::checked(&name, revision), timeout);

@@ -21,12 +21,18 @@ use holdfast_store::raft::node::{Call, Node};
 use holdfast_store::types::{CallError, Renewed};
 use prost::Message as _;
 
-use super::codec::{self, InboundBody};
-use super::error::{self, Status};
-use super::guard::RegistryGuard;
-use super::messages::MessageReader;
-use super::{Context, Reply, Rpc, Service, kv};
-use crate::metrics::MethodMetrics;
+use crate::grpc::codec;
+use crate::grpc::codec::InboundBody;
+use crate::grpc::status;
+use crate::grpc::status::Status;
+use crate::registry_guard::RegistryGuard;
+use crate::grpc::reader::MessageReader;
+use crate::service::Context;
+use crate::service::Reply;
+use crate::grpc::Rpc;
+use crate::service::Service;
+use crate::kv;
+use crate::grpc::metrics::MethodMetrics;
 
 /// The maximum number of keep-alives per stream that are processed together. Further requests wait.
 const MAX_BATCH_SIZE: usize = 1_000;
@@ -139,7 +145,7 @@ impl Service {
         mut request: LeaseGrantRequest,
     ) -> Result<holdfast_proto::etcd::etcdserverpb::LeaseGrantResponse, Status> {
         if request.ttl > MAX_TTL {
-            return Err(error::LEASE_TTL_TOO_LARGE);
+            return Err(status::LEASE_TTL_TOO_LARGE);
         }
         request.ttl = request.ttl.max(self.member.config.min_lease_ttl());
         Ok(self.node.grant_lease(call, request).await?)
@@ -156,7 +162,7 @@ impl Service {
         B: InboundBody,
     {
         let method = self.method_metrics(Rpc::LeaseKeepAlive);
-        let limit = self.member.config.max_request_bytes + super::GRPC_OVERHEAD_BYTES;
+        let limit = self.member.config.max_request_bytes + crate::service::GRPC_OVERHEAD_BYTES;
         Ok(KeepAliveStream {
             messages: MessageReader::new(inbound, limit, method.clone()),
             is_half_closed: false,
@@ -286,7 +292,7 @@ async fn renew_batch(
                 ttl,
             }),
             // A command for this lease is still in flight, so it is unknown whether the lease is alive.
-            None if Instant::now() >= request.deadline => return Err(error::TIMEOUT),
+            None if Instant::now() >= request.deadline => return Err(status::TIMEOUT),
             None => pending.push(request),
         }
     }

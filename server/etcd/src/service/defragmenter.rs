@@ -6,7 +6,8 @@ use holdfast_store::raft::node::Node;
 use parking_lot::Mutex;
 use tokio::sync::watch::{self, Receiver};
 
-use super::error::{self, Status};
+use crate::grpc::status;
+use crate::grpc::status::Status;
 use super::{Context, Reply, Service};
 
 /// The result of a run, or `None` while it is in progress.
@@ -35,8 +36,8 @@ impl Defragmenter {
         let worker = node.clone();
         let work = move || {
             let result = worker.defragment().map_err(|error| match error {
-                DefragmentError::NoSpace(reason) => error::defragment_no_space(&reason),
-                DefragmentError::Failed(reason) => error::defragment_failed(&reason),
+                DefragmentError::NoSpace(reason) => status::defragment_no_space(&reason),
+                DefragmentError::Failed(reason) => status::defragment_failed(&reason),
             });
             drop(worker);
             sender.send_replace(Some(result));
@@ -59,7 +60,7 @@ pub(super) async fn defragment(
     let mut running = service.defragmenter.join(&service.node);
     let receiver = running.wait_for(Option::is_some).await;
     receiver
-        .map_err(|_| error::STOPPED)?
+        .map_err(|_| status::STOPPED)?
         .clone()
         .unwrap_or(Ok(()))?;
     Ok(Reply::unary(&DefragmentResponse::default()))

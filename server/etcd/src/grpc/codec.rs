@@ -20,8 +20,10 @@ use http_body_util::BodyExt;
 use prost::Message;
 use tonic::Code;
 
-use super::error::{self, Status};
-use crate::metrics::{CallMetrics, MethodMetrics};
+use super::status;
+use super::status::Status;
+use super::metrics::CallMetrics;
+use super::metrics::MethodMetrics;
 
 /// The approximate chunk size of large responses.
 pub const CHUNK_BYTES: usize = 128 * 1024;
@@ -145,7 +147,7 @@ fn framed(message: &impl Message, length: usize) -> Bytes {
 /// Fails if `length` exceeds [`MAX_MESSAGE_BYTES`].
 pub fn check_length(length: usize) -> Result<(), Status> {
     if length > MAX_MESSAGE_BYTES {
-        return Err(error::response_message_too_large(length, MAX_MESSAGE_BYTES));
+        return Err(status::response_message_too_large(length, MAX_MESSAGE_BYTES));
     }
     Ok(())
 }
@@ -159,18 +161,18 @@ pub fn put_prefix(buffer: &mut BytesMut, length: usize) {
 
 /// Reads the single message of a unary call. Its length is checked against `limit` before anything is allocated.
 pub async fn read(mut body: impl InboundBody, limit: usize) -> Result<Bytes, Status> {
-    let mut head = next_data(&mut body).await?.ok_or(error::NO_MESSAGE)?;
+    let mut head = next_data(&mut body).await?.ok_or(status::NO_MESSAGE)?;
     while head.len() < PREFIX_LEN {
         let mut longer = BytesMut::from(&head[..]);
-        longer.extend_from_slice(&next_data(&mut body).await?.ok_or(error::NO_MESSAGE)?);
+        longer.extend_from_slice(&next_data(&mut body).await?.ok_or(status::NO_MESSAGE)?);
         head = longer.freeze();
     }
     if head[0] != 0 {
-        return Err(error::COMPRESSED);
+        return Err(status::COMPRESSED);
     }
     let length = u32::from_be_bytes([head[1], head[2], head[3], head[4]]) as usize;
     if length > limit {
-        return Err(error::request_message_too_large(length, limit));
+        return Err(status::request_message_too_large(length, limit));
     }
     let rest = head.split_off(PREFIX_LEN);
     let message = if rest.len() >= length {
@@ -189,7 +191,7 @@ pub async fn read(mut body: impl InboundBody, limit: usize) -> Result<Bytes, Sta
             if message.len() >= length {
                 break;
             }
-            next = next_data(&mut body).await?.ok_or(error::NO_MESSAGE)?;
+            next = next_data(&mut body).await?.ok_or(status::NO_MESSAGE)?;
         }
         message.freeze()
     };
@@ -197,7 +199,7 @@ pub async fn read(mut body: impl InboundBody, limit: usize) -> Result<Bytes, Sta
     let has_excess =
         message.len() > length || (!body.is_end_stream() && next_data(&mut body).await?.is_some());
     if has_excess {
-        Err(error::MULTIPLE_MESSAGES)
+        Err(status::MULTIPLE_MESSAGES)
     } else {
         Ok(message)
     }
@@ -440,7 +442,7 @@ mod tests {
     use tonic::Code;
 
     use super::*;
-    use crate::service::Rpc;
+    use crate::grpc::Rpc;
 
     /// A request body that yields the given data frames.
     struct MockBody(VecDeque<Result<Bytes, Status>>);
@@ -517,26 +519,26 @@ mod tests {
 
     #[tokio::test]
     async fn a_request_must_be_exactly_one_uncompressed_message() {
-        assert_eq!(read_frames([], 9).await, Err(error::NO_MESSAGE));
-        assert_eq!(read_frames([vec![0, 0]], 9).await, Err(error::NO_MESSAGE));
+        assert_eq!(read_frames([], 9).await, Err(status::NO_MESSAGE));
+        assert_eq!(read_frames([vec![0, 0]], 9).await, Err(status::NO_MESSAGE));
         assert_eq!(
             read_frames([framed(9)[..8].to_vec()], 9).await,
-            Err(error::NO_MESSAGE)
+            Err(status::NO_MESSAGE)
         );
         assert_eq!(
             read_frames([vec![1, 0, 0, 0, 0]], 9).await,
-            Err(error::COMPRESSED)
+            Err(status::COMPRESSED)
         );
         assert_eq!(
             read_frames([framed(2), framed(2)], 9).await,
-            Err(error::MULTIPLE_MESSAGES)
+            Err(status::MULTIPLE_MESSAGES)
         );
         assert_eq!(
             read_frames([[framed(2), framed(2)].concat()], 9).await,
-            Err(error::MULTIPLE_MESSAGES)
+            Err(status::MULTIPLE_MESSAGES)
         );
-        let broken = MockBody([Ok(framed(9)[..6].to_vec().into()), Err(error::CANCELED)].into());
-        assert_eq!(read(broken, 9).await, Err(error::CANCELED));
+        let broken = MockBody([Ok(framed(9)[..6].to_vec().into()), Err(status::CANCELED)].into());
+        assert_eq!(read(broken, 9).await, Err(status::CANCELED));
     }
 
     /// Collects the data frames and trailers of a body.
@@ -705,9 +707,9 @@ mod tests {
     #[tokio::test]
     async fn a_streaming_body_ends_with_its_status_and_records_it() {
         let method =
-            &crate::metrics::methods(&Metrics::new().registrar(), false)[Rpc::Snapshot as usize];
+            &crate::grpc::metrics::methods(&Metrics::new().registrar(), false)[Rpc::Snapshot as usize];
         for (end, trailers, succeeded) in [
-            (Some(Err(error::CANCELED)), failure(&error::CANCELED), 0),
+            (Some(Err(status::CANCELED)), failure(&status::CANCELED), 0),
             (None, success(), 1),
         ] {
             let chunks = stream::iter([Ok(Bytes::from_static(b"chunk"))].into_iter().chain(end));
@@ -722,7 +724,7 @@ mod tests {
 
     #[test]
     fn an_error_response_is_trailers_only() {
-        let response = error_response(&error::EMPTY_KEY);
+        let response = error_response(&status::EMPTY_KEY);
         assert!(response.body().is_end_stream());
         let headers = response.headers();
         assert_eq!(headers["content-type"], "application/grpc");

@@ -7,8 +7,10 @@ use holdfast_proto::etcd::etcdserverpb::{
 };
 use holdfast_store::membership;
 
-use super::error::Status;
-use super::{Context, Reply, Service};
+use crate::grpc::status::Status;
+use crate::service::Context;
+use crate::service::Reply;
+use crate::service::Service;
 
 /// Handles `MemberList`.
 pub(super) async fn member_list(

@@ -19,7 +19,8 @@ use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep_until};
 
 use super::codec::ResponseStream;
-use super::error::{self, Status};
+use super::status;
+use super::status::Status;
 
 /// The idle timeout that applies while other responses are waiting for memory.
 const CONTENDED_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -56,8 +57,8 @@ impl MemoryBudget {
         let permit = tokio::time::timeout(timeout, permit).await;
         // The semaphore is never closed.
         permit
-            .map_err(|_| error::TIMEOUT)?
-            .map_err(|_| error::STOPPED)
+            .map_err(|_| status::TIMEOUT)?
+            .map_err(|_| status::STOPPED)
     }
 
     /// Reserves `kib` of memory if it is available immediately.
@@ -163,7 +164,7 @@ impl Stream for IdleTimeout {
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let mut state = self.state.lock();
         let Some(chunks) = &mut state.chunks else {
-            return Poll::Ready(Some(Err(error::RESPONSE_IDLE_TIMEOUT)));
+            return Poll::Ready(Some(Err(status::RESPONSE_IDLE_TIMEOUT)));
         };
         let polled = chunks.as_mut().poll_next(context);
         state.idle_since = polled.is_ready().then(Instant::now);
