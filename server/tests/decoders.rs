@@ -19,10 +19,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use holdfast_etcd::watch::Call;
-use holdfast_etcd::grpc::Rpc;
-use holdfast_etcd::grpc::codec;
-use holdfast_etcd::grpc::parse_timeout;
+use holdfast_etcd::grpc::{Rpc, codec, parse_timeout};
+use holdfast_etcd::watch::WatchStream;
 use holdfast_proto::command::command::Op;
 use holdfast_proto::command::{Batch, Command};
 use holdfast_proto::etcd::etcdserverpb::compare::TargetUnion;
@@ -165,7 +163,7 @@ fn unary_call_frames() {
             return 0;
         };
         // The message is exactly what was framed.
-        assert_eq!(message, &input[1 + codec::PREFIX..]);
+        assert_eq!(message, &input[1 + codec::PREFIX_LEN..]);
         assert!(message.len() <= LIMIT);
         message.len()
     });
@@ -204,8 +202,8 @@ fn watch_request_streams() {
         if *count % 500 == 0 {
             (*hub, *worker, *catch_up) = open();
         }
-        let call = Call::new(Chunks::new(input), hub, Caller::Node, method.clone());
-        let mut call = codec::Streamed::new(call, method.begin().into_owned());
+        let call = WatchStream::new(Chunks::new(input), hub, Caller::Node, method.clone());
+        let mut call = codec::StreamingBody::new(call, method.begin().into_owned());
         let mut context = Context::from_waker(Waker::noop());
         let mut output_size = 0;
         // Run the hub and read its output until it is idle.

@@ -21,13 +21,9 @@ use holdfast_store::auth::{Caller, new_token};
 use holdfast_store::raft::node::Call;
 use holdfast_store::types::CallError;
 
-use crate::grpc::status;
-use crate::grpc::status::Status;
-use crate::service::Context;
-use crate::service::Reply;
-use crate::service::Service;
-use crate::kv;
 use crate::authentication::{TokenProvider, unix_time};
+use crate::grpc::{Status, status};
+use crate::service::{Context, Reply, Service, fill_header, unexpected_response};
 
 /// bcrypt ignores everything beyond this length.
 const MAX_PASSWORD_BYTES: usize = 72;
@@ -38,9 +34,9 @@ async fn change(service: &Service, context: &Context, change: Change) -> Result<
         change: Some(change),
     });
     let CommandResponse::Auth(mut header) = service.node.propose(&context.call, op).await? else {
-        return Err(kv::unexpected_response());
+        return Err(unexpected_response());
     };
-    kv::fill_header(service, &mut header);
+    fill_header(service, &mut header);
     Ok(Reply::unary(&AuthEnableResponse { header }))
 }
 
@@ -48,7 +44,7 @@ async fn change(service: &Service, context: &Context, change: Change) -> Result<
 macro_rules! changes {
     ($( $handler:ident $request:ident $change:ident; )*) => {
         $(
-            pub(super) async fn $handler(
+            pub(crate) async fn $handler(
                 service: &Service,
                 context: &Context,
                 request: $request,
@@ -72,7 +68,7 @@ changes! {
 }
 
 /// Handles `UserAdd`. Only the hash of the password is written to the Raft log.
-pub(super) async fn user_add(
+pub(crate) async fn user_add(
     service: &Service,
     context: &Context,
     request: AuthUserAddRequest,
@@ -93,7 +89,7 @@ pub(super) async fn user_add(
 }
 
 /// Handles `UserChangePassword`.
-pub(super) async fn user_change_password(
+pub(crate) async fn user_change_password(
     service: &Service,
     context: &Context,
     request: AuthUserChangePasswordRequest,
@@ -117,7 +113,10 @@ async fn hashed(service: &Service, context: &Context, password: String) -> Resul
     if password.len() > MAX_PASSWORD_BYTES {
         return Err(status::PASSWORD_TOO_LONG);
     }
-    let hashed = service.authenticator.password_hasher.hash(context.peer, password);
+    let hashed = service
+        .authenticator
+        .password_hasher
+        .hash(context.peer, password);
     Ok(hashed.await?)
 }
 
@@ -130,7 +129,7 @@ fn truncate_password(password: String) -> Box<[u8]> {
 }
 
 /// Handles `Authenticate`.
-pub(super) async fn authenticate(
+pub(crate) async fn authenticate(
     service: &Service,
     context: &Context,
     request: AuthenticateRequest,
@@ -180,10 +179,10 @@ pub(super) async fn authenticate(
         let login = Op::Login(holdfast_proto::command::Login { token: hash.into() });
         match node.propose(&call, login).await {
             Ok(CommandResponse::Auth(mut header)) => {
-                kv::fill_header(service, &mut header);
+                fill_header(service, &mut header);
                 return Ok(Reply::unary(&AuthenticateResponse { header, token }));
             }
-            Ok(_) => return Err(kv::unexpected_response()),
+            Ok(_) => return Err(unexpected_response()),
             // The auth store has changed since the password was verified, so verify it again.
             Err(CallError::Refused(RequestError::Denied(AuthError::OldRevision))) => {}
             Err(error) => return Err(error.into()),
@@ -192,7 +191,7 @@ pub(super) async fn authenticate(
 }
 
 /// Handles `AuthStatus`, which requires no permission.
-pub(super) async fn status(
+pub(crate) async fn status(
     service: &Service,
     context: &Context,
     _: AuthStatusRequest,
@@ -207,7 +206,7 @@ pub(super) async fn status(
 }
 
 /// Handles `UserGet`.
-pub(super) async fn user_get(
+pub(crate) async fn user_get(
     service: &Service,
     context: &Context,
     request: AuthUserGetRequest,
@@ -226,7 +225,7 @@ pub(super) async fn user_get(
 }
 
 /// Handles `UserList`.
-pub(super) async fn user_list(
+pub(crate) async fn user_list(
     service: &Service,
     context: &Context,
     _: AuthUserListRequest,
@@ -240,7 +239,7 @@ pub(super) async fn user_list(
 }
 
 /// Handles `RoleGet`.
-pub(super) async fn role_get(
+pub(crate) async fn role_get(
     service: &Service,
     context: &Context,
     request: AuthRoleGetRequest,
@@ -256,7 +255,7 @@ pub(super) async fn role_get(
 }
 
 /// Handles `RoleList`.
-pub(super) async fn role_list(
+pub(crate) async fn role_list(
     service: &Service,
     context: &Context,
     _: AuthRoleListRequest,
@@ -276,7 +275,10 @@ mod tests {
     #[test]
     fn long_passwords_are_truncated() {
         let mut password = "p".repeat(2 << 20);
-        assert_eq!(*truncate_password(password.clone()), [b'p'; MAX_PASSWORD_BYTES]);
+        assert_eq!(
+            *truncate_password(password.clone()),
+            [b'p'; MAX_PASSWORD_BYTES]
+        );
         password.truncate(5);
         assert_eq!(*truncate_password(password), *b"ppppp");
     }

@@ -7,13 +7,11 @@ use holdfast_proto::etcd::etcdserverpb::{
 };
 use holdfast_store::membership;
 
-use crate::grpc::status::Status;
-use crate::service::Context;
-use crate::service::Reply;
-use crate::service::Service;
+use crate::grpc::Status;
+use crate::service::{Context, Reply, Service};
 
 /// Handles `MemberList`.
-pub(super) async fn member_list(
+pub(crate) async fn member_list(
     service: &Service,
     context: &Context,
     request: MemberListRequest,
@@ -29,7 +27,7 @@ pub(super) async fn member_list(
 }
 
 /// Handles `MemberAdd`. The new member publishes its name later, when it starts.
-pub(super) async fn member_add(
+pub(crate) async fn member_add(
     service: &Service,
     context: &Context,
     request: MemberAddRequest,
@@ -50,7 +48,7 @@ pub(super) async fn member_add(
 }
 
 /// Handles `MemberRemove`.
-pub(super) async fn member_remove(
+pub(crate) async fn member_remove(
     service: &Service,
     context: &Context,
     request: MemberRemoveRequest,
@@ -63,7 +61,7 @@ pub(super) async fn member_remove(
 }
 
 /// Handles `MemberUpdate`. Invalid URLs are rejected, as in `MemberAdd`; etcd accepts them and then crashes.
-pub(super) async fn member_update(
+pub(crate) async fn member_update(
     service: &Service,
     context: &Context,
     request: MemberUpdateRequest,
@@ -82,7 +80,7 @@ pub(super) async fn member_update(
 }
 
 /// Handles `MemberPromote`. The leader reports the learner's progress.
-pub(super) async fn member_promote(
+pub(crate) async fn member_promote(
     service: &Service,
     context: &Context,
     request: MemberPromoteRequest,

@@ -22,18 +22,16 @@ use holdfast_store::raft::node::{Call, Node};
 use holdfast_store::types::CallError;
 use holdfast_store::watch::{Create, End, KeyRange, Listener, Told, end_of_prefix};
 
-use crate::grpc::status;
-use crate::grpc::status::Status;
+use crate::grpc::{Status, status};
+use crate::lease::grant_lease;
 use crate::registry_guard::RegistryGuard;
-use crate::service::Context;
-use crate::service::Service;
-use crate::kv;
+use crate::service::{Context, MAX_INLINE_READ_COST, Service, store_failure, unexpected_response};
 
 /// The TTL in seconds of the lease that is granted for a caller without one, as in etcd.
 const DEFAULT_SESSION_TTL: i64 = 60;
 
 /// An in-process client that reads, writes and watches on behalf of a caller.
-pub(super) struct LocalClient {
+pub(crate) struct LocalClient {
     node: Node,
     caller: Caller,
     /// The timeout of each operation.
@@ -47,19 +45,21 @@ pub(super) struct LocalClient {
 impl LocalClient {
     /// Creates a client. The caller's deadline applies to all operations together, and the server's timeout to each
     /// one.
-    pub(super) fn new(service: &Service, context: &Context) -> Self {
+    pub(crate) fn new(service: &Service, context: &Context) -> Self {
         Self {
             node: service.node.clone(),
             caller: context.call.caller.clone(),
             timeout: service.member.config.request_timeout,
-            deadline: context.client_remaining().map(|remaining| Instant::now() + remaining),
+            deadline: context
+                .client_remaining()
+                .map(|remaining| Instant::now() + remaining),
             guard: context.guard.clone(),
             queue_scans: service.queue_scans.clone(),
         }
     }
 
     /// Returns a client that acts as the node itself, since the caller may have disconnected or lost its permissions.
-    pub(super) fn for_cleanup(&self) -> Self {
+    pub(crate) fn for_cleanup(&self) -> Self {
         Self {
             node: self.node.clone(),
             caller: Caller::Node,
@@ -79,7 +79,7 @@ impl LocalClient {
     }
 
     /// Performs a linearizable range read.
-    pub(super) async fn range(&self, request: &RangeRequest) -> Result<RangeResponse, Status> {
+    pub(crate) async fn range(&self, request: &RangeRequest) -> Result<RangeResponse, Status> {
         let access = Access::Read(&request.key, &request.range_end);
         let view = self.node.read(&self.call(), access, false).await;
         let view = view.map_err(call_error)?;
@@ -87,7 +87,7 @@ impl LocalClient {
         let inline = self
             .node
             .reader()
-            .range_within(&view, request, kv::MAX_INLINE_READ_COST, &|| true);
+            .range_within(&view, request, MAX_INLINE_READ_COST, &|| true);
         drop(view);
         let result = match inline {
             Ok(Ok(Some(output))) => Ok(Ok(output)),
@@ -99,7 +99,9 @@ impl LocalClient {
                     let view = reader.view();
                     (view.revision, reader.range(&view, &request))
                 };
-                let (scanned_revision, result) = self.with_deadline(self.queue_scans.run(None, scan)).await??;
+                let (scanned_revision, result) = self
+                    .with_deadline(self.queue_scans.run(None, scan))
+                    .await??;
                 revision = scanned_revision;
                 result
             }
@@ -108,7 +110,7 @@ impl LocalClient {
         };
         self.guard.check_read(&request.key, &request.range_end)?;
         let output = result
-            .map_err(|error| kv::store_failure(&self.node, &error))?
+            .map_err(|error| store_failure(&self.node, &error))?
             .map_err(|rejection| status::as_unknown(&Status::from(&rejection)))?;
         Ok(RangeResponse {
             header: Some(self.node.header(revision)),
@@ -119,7 +121,7 @@ impl LocalClient {
     }
 
     /// Executes a transaction and fills in its response header.
-    pub(super) async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Status> {
+    pub(crate) async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Status> {
         self.guard.check_txn(&request)?;
         let response = self.node.propose(&self.call(), Op::Txn(request)).await;
         match response.map_err(call_error)? {
@@ -128,12 +130,12 @@ impl LocalClient {
                 response.header = Some(self.node.header(revision));
                 Ok(response)
             }
-            _ => Err(kv::unexpected_response()),
+            _ => Err(unexpected_response()),
         }
     }
 
     /// Returns `requested_id`, or grants a new lease if it is 0.
-    pub(super) async fn lease(&self, service: &Service, requested_id: i64) -> Result<i64, Status> {
+    pub(crate) async fn lease(&self, service: &Service, requested_id: i64) -> Result<i64, Status> {
         if requested_id != 0 {
             return Ok(requested_id);
         }
@@ -141,14 +143,18 @@ impl LocalClient {
             ttl: DEFAULT_SESSION_TTL,
             id: 0,
         };
-        let granted = service.grant_lease(&self.call(), request).await;
+        let granted = grant_lease(service, &self.call(), request).await;
         granted
             .map(|granted| granted.id)
             .map_err(|status| status::as_unknown(&status))
     }
 
     /// Waits until no key with the prefix was created before the revision `created`.
-    pub(super) async fn wait_for_predecessors(&self, prefix: &[u8], created: i64) -> Result<(), Status> {
+    pub(crate) async fn wait_for_predecessors(
+        &self,
+        prefix: &[u8],
+        created: i64,
+    ) -> Result<(), Status> {
         let predecessor_request = RangeRequest {
             sort_order: SortOrder::Descend as i32,
             max_create_revision: created - 1,
@@ -158,7 +164,8 @@ impl LocalClient {
             && let Some(predecessor) = found.kvs.first()
         {
             let revision = found.header.map_or(0, |header| header.revision);
-            let mut watcher = Watcher::new(self, KeyRange::new(&predecessor.key, &[]), revision + 1);
+            let mut watcher =
+                Watcher::new(self, KeyRange::new(&predecessor.key, &[]), revision + 1);
             loop {
                 let events = self.with_deadline(watcher.next()).await??;
                 // `None` means that a compaction canceled the watcher, so read the range again.
@@ -171,7 +178,7 @@ impl LocalClient {
     }
 
     /// Awaits `future` until the caller's deadline.
-    pub(super) async fn with_deadline<F: Future>(&self, future: F) -> Result<F::Output, Status> {
+    pub(crate) async fn with_deadline<F: Future>(&self, future: F) -> Result<F::Output, Status> {
         let Some(deadline) = self.deadline else {
             return Ok(future.await);
         };
@@ -187,7 +194,7 @@ fn call_error(error: CallError) -> Status {
 }
 
 /// Builds a request for the key with the lowest create revision under `prefix`.
-pub(super) fn first_created(prefix: &[u8]) -> RangeRequest {
+pub(crate) fn first_created(prefix: &[u8]) -> RangeRequest {
     RangeRequest {
         key: prefix.to_vec().into(),
         range_end: end_of_prefix(prefix).into(),
@@ -199,7 +206,7 @@ pub(super) fn first_created(prefix: &[u8]) -> RangeRequest {
 }
 
 /// Returns the key of a lock waiter or election candidate. There is one per name and lease.
-pub(super) fn waiter_key(name: &[u8], lease: i64) -> Vec<u8> {
+pub(crate) fn waiter_key(name: &[u8], lease: i64) -> Vec<u8> {
     let sign = if lease < 0 { "-" } else { "" };
     [
         name,
@@ -209,12 +216,12 @@ pub(super) fn waiter_key(name: &[u8], lease: i64) -> Vec<u8> {
 }
 
 /// Returns the prefix of all keys of a lock or election.
-pub(super) fn prefix(name: &[u8]) -> Vec<u8> {
+pub(crate) fn prefix(name: &[u8]) -> Vec<u8> {
     [name, b"/"].concat()
 }
 
 /// Builds a comparison on the key's create revision. Revision 0 means that the key does not exist.
-pub(super) fn created_at(key: &[u8], revision: i64) -> Compare {
+pub(crate) fn created_at(key: &[u8], revision: i64) -> Compare {
     Compare {
         result: CompareResult::Equal as i32,
         target: CompareTarget::Create as i32,
@@ -225,7 +232,7 @@ pub(super) fn created_at(key: &[u8], revision: i64) -> Compare {
 }
 
 /// Builds a transaction that deletes a key, unless it has been recreated since revision `created`.
-pub(super) fn remove(key: &Bytes, created: i64) -> TxnRequest {
+pub(crate) fn remove(key: &Bytes, created: i64) -> TxnRequest {
     let delete = DeleteRangeRequest {
         key: key.clone(),
         ..DeleteRangeRequest::default()
@@ -238,14 +245,14 @@ pub(super) fn remove(key: &Bytes, created: i64) -> TxnRequest {
 }
 
 /// Wraps a request as a transaction operation.
-pub(super) fn operation(request: Operation) -> RequestOp {
+pub(crate) fn operation(request: Operation) -> RequestOp {
     RequestOp {
         request: Some(request),
     }
 }
 
 /// Returns the keys read by the transaction's operation at `index`.
-pub(super) fn found(response: &TxnResponse, index: usize) -> &[KeyValue] {
+pub(crate) fn range_result(response: &TxnResponse, index: usize) -> &[KeyValue] {
     match response
         .responses
         .get(index)
@@ -257,26 +264,26 @@ pub(super) fn found(response: &TxnResponse, index: usize) -> &[KeyValue] {
 }
 
 /// Returns whether an event is a deletion.
-pub(super) fn is_delete(event: &Event) -> bool {
+pub(crate) fn is_delete(event: &Event) -> bool {
     event.r#type == holdfast_proto::etcd::mvccpb::event::EventType::Delete as i32
 }
 
 /// A watcher on one range.
-pub(super) struct Watcher {
+pub(crate) struct Watcher {
     listener: Listener,
     cluster_id: u64,
     member_id: u64,
 }
 
 /// The events of one watch response.
-pub(super) struct EventBatch {
-    pub(super) header: ResponseHeader,
-    pub(super) events: Vec<Event>,
+pub(crate) struct EventBatch {
+    pub(crate) header: ResponseHeader,
+    pub(crate) events: Vec<Event>,
 }
 
 impl Watcher {
     /// Watches a range starting at `start_revision`.
-    pub(super) fn new(client: &LocalClient, range: Option<KeyRange>, start_revision: i64) -> Self {
+    pub(crate) fn new(client: &LocalClient, range: Option<KeyRange>, start_revision: i64) -> Self {
         let create = Create {
             caller: client.caller.clone(),
             ..Create::plain(range, start_revision)
@@ -291,7 +298,7 @@ impl Watcher {
     }
 
     /// Returns the next events, or `None` if a compaction canceled the watcher.
-    pub(super) async fn next(&mut self) -> Result<Option<EventBatch>, Status> {
+    pub(crate) async fn next(&mut self) -> Result<Option<EventBatch>, Status> {
         loop {
             match self.listener.next().await {
                 Ok(Told::Events {

@@ -18,22 +18,16 @@ use holdfast_state::auth::Access;
 use holdfast_store::watch::{KeyRange, end_of_prefix};
 use tokio::sync::mpsc;
 
-use crate::grpc::status;
-use crate::grpc::status::Status;
 use crate::concurrency;
-use crate::concurrency::LocalClient;
-use crate::concurrency::Watcher;
-use crate::service::Context;
-use crate::service::Reply;
-use crate::grpc::Rpc;
-use crate::service::Service;
-use crate::grpc::codec;
+use crate::concurrency::{LocalClient, Watcher};
+use crate::grpc::{Rpc, Status, codec, status};
+use crate::service::{Context, Reply, Service};
 
 /// The number of `Observe` responses buffered for a slow client.
 const OBSERVE_BUFFER: usize = 16;
 
 /// Handles `Campaign`. Responds once the caller is the leader.
-pub(super) async fn campaign(
+pub(crate) async fn campaign(
     service: &Service,
     context: &Context,
     request: CampaignRequest,
@@ -69,7 +63,7 @@ pub(super) async fn campaign(
         })
         .await?;
     leader.rev = enqueued.header.map_or(0, |header| header.revision);
-    if let Some(existing) = concurrency::response(&enqueued, 0).first() {
+    if let Some(existing) = concurrency::range_result(&enqueued, 0).first() {
         leader.rev = existing.create_revision;
         candidacy.leader = Some(leader.clone());
         if existing.value != request.value {
@@ -97,7 +91,7 @@ pub(super) async fn campaign(
 }
 
 /// Handles `Proclaim`.
-pub(super) async fn proclaim(
+pub(crate) async fn proclaim(
     service: &Service,
     context: &Context,
     request: ProclaimRequest,
@@ -135,16 +129,22 @@ async fn update_value(
 }
 
 /// Handles `Leader`.
-pub(super) async fn leader(
+pub(crate) async fn leader(
     service: &Service,
     context: &Context,
     request: LeaderRequest,
 ) -> Result<Reply, Status> {
     let client = LocalClient::new(service, context);
     let response = client
-        .range(&concurrency::first_created(&concurrency::prefix(&request.name)))
+        .range(&concurrency::first_created(&concurrency::prefix(
+            &request.name,
+        )))
         .await?;
-    let kv = response.kvs.into_iter().next().ok_or(status::ELECTION_NO_LEADER)?;
+    let kv = response
+        .kvs
+        .into_iter()
+        .next()
+        .ok_or(status::ELECTION_NO_LEADER)?;
     Ok(Reply::unary(&LeaderResponse {
         header: response.header,
         kv: Some(kv),
@@ -152,14 +152,16 @@ pub(super) async fn leader(
 }
 
 /// Handles `Resign`. Has no effect if the caller is no longer the leader.
-pub(super) async fn resign(
+pub(crate) async fn resign(
     service: &Service,
     context: &Context,
     request: ResignRequest,
 ) -> Result<Reply, Status> {
     let leader = request.leader.ok_or(status::MISSING_LEADER_KEY)?;
     let client = LocalClient::new(service, context);
-    let resigned = client.txn(concurrency::remove(&leader.key, leader.rev)).await?;
+    let resigned = client
+        .txn(concurrency::remove(&leader.key, leader.rev))
+        .await?;
     let header = resigned.header;
     Ok(Reply::unary(&ResignResponse { header }))
 }
@@ -178,7 +180,9 @@ impl Drop for Candidacy {
         let client = self.client.for_cleanup();
         // The call has ended, so this runs in the background. If it fails, the key expires with its lease.
         tokio::spawn(async move {
-            let resigned = client.txn(concurrency::remove(&leader.key, leader.rev)).await;
+            let resigned = client
+                .txn(concurrency::remove(&leader.key, leader.rev))
+                .await;
             if let Err(error) = resigned {
                 tracing::debug!(
                     reason = error.message(),
@@ -190,7 +194,7 @@ impl Drop for Candidacy {
 }
 
 /// Handles `Observe`: streams the values of the current leader and its successors.
-pub(super) async fn observe(
+pub(crate) async fn observe(
     service: &Service,
     context: &Context,
     request: LeaderRequest,
@@ -229,7 +233,11 @@ pub(super) async fn observe(
 type Update = Result<LeaderResponse, Status>;
 
 /// Sends the values of each successive leader.
-async fn send_updates(client: &LocalClient, prefix: &[u8], updates: &mpsc::Sender<Update>) -> Result<(), Status> {
+async fn send_updates(
+    client: &LocalClient,
+    prefix: &[u8],
+    updates: &mpsc::Sender<Update>,
+) -> Result<(), Status> {
     let end = end_of_prefix(prefix);
     loop {
         let response = client.range(&concurrency::first_created(prefix)).await?;
@@ -275,7 +283,10 @@ async fn send(
         header: Some(header),
         kv: Some(kv),
     };
-    updates.send(Ok(response)).await.map_err(|_| status::CANCELED)
+    updates
+        .send(Ok(response))
+        .await
+        .map_err(|_| status::CANCELED)
 }
 
 /// Returns the first put event, or `None` if a compaction canceled the watcher.

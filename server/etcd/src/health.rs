@@ -6,16 +6,11 @@ use futures_util::{StreamExt as _, stream};
 use holdfast_proto::health::health_check_response::ServingStatus;
 use holdfast_proto::health::{HealthCheckRequest, HealthCheckResponse};
 
-use crate::grpc::status;
-use crate::grpc::status::Status;
-use crate::service::Context;
-use crate::service::Reply;
-use crate::grpc::Rpc;
-use crate::service::Service;
-use crate::grpc::codec;
+use crate::grpc::{Rpc, Status, codec, status};
+use crate::service::{Context, Reply, Service};
 
 /// Handles `Check`.
-pub(super) async fn check(
+pub(crate) async fn check(
     service: &Service,
     _context: &Context,
     request: HealthCheckRequest,
@@ -32,7 +27,7 @@ pub(super) async fn check(
 }
 
 /// Handles `Watch`. Sends the status immediately, and again when shutdown begins.
-pub(super) async fn watch(
+pub(crate) async fn watch(
     service: &Service,
     _context: &Context,
     request: HealthCheckRequest,

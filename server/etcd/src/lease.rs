@@ -9,9 +9,9 @@ use futures_util::Stream;
 use holdfast_net::listener::Peer;
 use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::{
-    LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
-    LeaseLeasesResponse, LeaseRevokeRequest, LeaseStatus, LeaseTimeToLiveRequest,
-    LeaseTimeToLiveResponse, ResponseHeader,
+    LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
+    LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest, LeaseStatus,
+    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, ResponseHeader,
 };
 use holdfast_state::CommandResponse;
 use holdfast_state::auth::Access;
@@ -21,18 +21,14 @@ use holdfast_store::raft::node::{Call, Node};
 use holdfast_store::types::{CallError, Renewed};
 use prost::Message as _;
 
-use crate::grpc::codec;
 use crate::grpc::codec::InboundBody;
-use crate::grpc::status;
-use crate::grpc::status::Status;
-use crate::registry_guard::RegistryGuard;
-use crate::grpc::reader::MessageReader;
-use crate::service::Context;
-use crate::service::Reply;
-use crate::grpc::Rpc;
-use crate::service::Service;
-use crate::kv;
 use crate::grpc::metrics::MethodMetrics;
+use crate::grpc::reader::MessageReader;
+use crate::grpc::{Rpc, Status, codec, status};
+use crate::registry_guard::RegistryGuard;
+use crate::service::{
+    Context, GRPC_OVERHEAD_BYTES, Reply, Service, fill_header, unexpected_response,
+};
 
 /// The maximum number of keep-alives per stream that are processed together. Further requests wait.
 const MAX_BATCH_SIZE: usize = 1_000;
@@ -47,35 +43,36 @@ const MAX_BATCH_DELAY: Duration = Duration::from_millis(200);
 const NO_LEADER_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Handles `LeaseGrant`.
-pub(super) async fn grant(
+pub(crate) async fn grant(
     service: &Service,
     context: &Context,
     request: LeaseGrantRequest,
 ) -> Result<Reply, Status> {
     context.guard.check_lease(request.id)?;
-    let mut response = service.grant_lease(&context.call, request).await?;
-    kv::fill_header(service, &mut response.header);
+    let mut response = grant_lease(service, &context.call, request).await?;
+    fill_header(service, &mut response.header);
     Ok(Reply::unary(&response))
 }
 
 /// Handles `LeaseRevoke`.
-pub(super) async fn revoke(
+pub(crate) async fn revoke(
     service: &Service,
     context: &Context,
     request: LeaseRevokeRequest,
 ) -> Result<Reply, Status> {
     context.guard.check_lease(request.id)?;
     let op = Op::LeaseRevoke(request);
-    let CommandResponse::LeaseRevoke(mut response) = service.node.propose(&context.call, op).await?
+    let CommandResponse::LeaseRevoke(mut response) =
+        service.node.propose(&context.call, op).await?
     else {
-        return Err(kv::unexpected_response());
+        return Err(unexpected_response());
     };
-    kv::fill_header(service, &mut response.header);
+    fill_header(service, &mut response.header);
     Ok(Reply::unary(&response))
 }
 
 /// Handles `LeaseTimeToLive`.
-pub(super) async fn time_to_live(
+pub(crate) async fn time_to_live(
     service: &Service,
     context: &Context,
     request: LeaseTimeToLiveRequest,
@@ -85,7 +82,9 @@ pub(super) async fn time_to_live(
     node.permit(&context.call, Access::Authenticated).await?;
     let lifetime = loop {
         match node.lease_left(id).await {
-            Err(CallError::NoLeader) if context.remaining() > NO_LEADER_RETRY_INTERVAL => tokio::time::sleep(NO_LEADER_RETRY_INTERVAL).await,
+            Err(CallError::NoLeader) if context.remaining() > NO_LEADER_RETRY_INTERVAL => {
+                tokio::time::sleep(NO_LEADER_RETRY_INTERVAL).await
+            }
             response => break response?,
         }
     };
@@ -108,7 +107,11 @@ pub(super) async fn time_to_live(
 }
 
 /// Returns the keys attached to a lease, if the caller may read all of them.
-async fn attached_keys(service: &Service, context: &Context, id: i64) -> Result<Vec<Bytes>, Status> {
+async fn attached_keys(
+    service: &Service,
+    context: &Context,
+    id: i64,
+) -> Result<Vec<Bytes>, Status> {
     let node = &service.node;
     node.permit(&context.call, Access::LeaseKeys(id)).await?;
     let keys = node.reader().leases().keys(id).unwrap_or_default();
@@ -122,7 +125,7 @@ async fn attached_keys(service: &Service, context: &Context, id: i64) -> Result<
 }
 
 /// Handles `LeaseLeases`.
-pub(super) async fn leases(
+pub(crate) async fn leases(
     service: &Service,
     context: &Context,
     _: LeaseLeasesRequest,
@@ -137,44 +140,42 @@ pub(super) async fn leases(
     Ok(Reply::unary(&response))
 }
 
-impl Service {
-    /// Grants a lease, generating an ID if the request has none.
-    pub(super) async fn grant_lease(
-        &self,
-        call: &Call,
-        mut request: LeaseGrantRequest,
-    ) -> Result<holdfast_proto::etcd::etcdserverpb::LeaseGrantResponse, Status> {
-        if request.ttl > MAX_TTL {
-            return Err(status::LEASE_TTL_TOO_LARGE);
-        }
-        request.ttl = request.ttl.max(self.member.config.min_lease_ttl());
-        Ok(self.node.grant_lease(call, request).await?)
+/// Grants a lease, generating an ID if the request has none.
+pub(crate) async fn grant_lease(
+    service: &Service,
+    call: &Call,
+    mut request: LeaseGrantRequest,
+) -> Result<LeaseGrantResponse, Status> {
+    if request.ttl > MAX_TTL {
+        return Err(status::LEASE_TTL_TOO_LARGE);
     }
+    request.ttl = request.ttl.max(service.member.config.min_lease_ttl());
+    Ok(service.node.grant_lease(call, request).await?)
+}
 
-    /// Handles `LeaseKeepAlive`.
-    pub(super) fn keep_alive<B>(
-        &self,
-        inbound: B,
-        peer: &Peer,
-        caller: Caller,
-    ) -> Result<KeepAliveStream<B>, Status>
-    where
-        B: InboundBody,
-    {
-        let method = self.method_metrics(Rpc::LeaseKeepAlive);
-        let limit = self.member.config.max_request_bytes + crate::service::GRPC_OVERHEAD_BYTES;
-        Ok(KeepAliveStream {
-            messages: MessageReader::new(inbound, limit, method.clone()),
-            is_half_closed: false,
-            requests: Vec::new(),
-            batch: None,
-            guard: self.guard_for(peer, &caller),
-            node: self.node.clone(),
-            caller,
-            timeout: self.member.config.request_timeout,
-            method: method.clone(),
-        })
-    }
+/// Handles `LeaseKeepAlive`.
+pub(crate) fn keep_alive<B>(
+    service: &Service,
+    inbound: B,
+    peer: &Peer,
+    caller: Caller,
+) -> Result<KeepAliveStream<B>, Status>
+where
+    B: InboundBody,
+{
+    let method = service.method_metrics(Rpc::LeaseKeepAlive);
+    let limit = service.member.config.max_request_bytes + GRPC_OVERHEAD_BYTES;
+    Ok(KeepAliveStream {
+        messages: MessageReader::new(inbound, limit, method.clone()),
+        is_half_closed: false,
+        requests: Vec::new(),
+        batch: None,
+        guard: service.guard_for(peer, &caller),
+        node: service.node.clone(),
+        caller,
+        timeout: service.member.config.request_timeout,
+        method: method.clone(),
+    })
 }
 
 /// A keep-alive that has no response yet.
@@ -185,12 +186,15 @@ struct PendingKeepAlive {
 
 /// Resolves to the responses of a batch, and the requests that are still pending.
 type BatchFuture = Pin<
-    Box<dyn Future<Output = Result<(Vec<LeaseKeepAliveResponse>, Vec<PendingKeepAlive>), Status>> + Send>,
+    Box<
+        dyn Future<Output = Result<(Vec<LeaseKeepAliveResponse>, Vec<PendingKeepAlive>), Status>>
+            + Send,
+    >,
 >;
 
 /// A `LeaseKeepAlive` stream. Requests that have arrived are processed as a batch and get their responses in order,
 /// except that a lease waiting on a stalled log does not delay the others.
-pub(super) struct KeepAliveStream<B> {
+pub(crate) struct KeepAliveStream<B> {
     messages: MessageReader<B>,
     /// Whether the client has closed its side of the stream.
     is_half_closed: bool,

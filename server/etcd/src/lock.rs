@@ -13,16 +13,13 @@ use holdfast_proto::etcd::etcdserverpb::{
 use holdfast_proto::etcd::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use holdfast_store::watch::end_of_prefix;
 
-use crate::grpc::status;
-use crate::grpc::status::Status;
 use crate::concurrency;
 use crate::concurrency::LocalClient;
-use crate::service::Context;
-use crate::service::Reply;
-use crate::service::Service;
+use crate::grpc::{Status, status};
+use crate::service::{Context, Reply, Service};
 
 /// Handles `Lock`. Responds once the lock is acquired.
-pub(super) async fn lock(
+pub(crate) async fn lock(
     service: &Service,
     context: &Context,
     request: LockRequest,
@@ -53,11 +50,14 @@ pub(super) async fn lock(
         .txn(TxnRequest {
             compare: vec![concurrency::created_at(&key, 0)],
             success: vec![concurrency::operation(Operation::RequestPut(put)), count()],
-            failure: vec![concurrency::operation(Operation::RequestRange(get_own_key())), count()],
+            failure: vec![
+                concurrency::operation(Operation::RequestRange(get_own_key())),
+                count(),
+            ],
         })
         .await?;
     let mut header = enqueued.header;
-    let created = match concurrency::found(&enqueued, 0).first() {
+    let created = match concurrency::range_result(&enqueued, 0).first() {
         Some(existing) if !enqueued.succeeded => existing.create_revision,
         _ => header.map_or(0, |header| header.revision),
     };
@@ -67,14 +67,19 @@ pub(super) async fn lock(
         created,
         keeps_key: false,
     };
-    let queue = enqueued.responses.get(1).and_then(|op| op.response.as_ref());
+    let queue = enqueued
+        .responses
+        .get(1)
+        .and_then(|op| op.response.as_ref());
     if !matches!(queue, Some(Response::ResponseRange(queue)) if queue.count == 1) {
         client.wait_for_predecessors(&prefix, created).await?;
         // The lease may have expired in the meantime, deleting the key, and the key may have been recreated.
         let held = client
             .txn(TxnRequest {
                 compare: vec![concurrency::created_at(&key, created)],
-                success: vec![concurrency::operation(Operation::RequestRange(get_own_key()))],
+                success: vec![concurrency::operation(Operation::RequestRange(
+                    get_own_key(),
+                ))],
                 failure: Vec::new(),
             })
             .await?;
@@ -89,7 +94,7 @@ pub(super) async fn lock(
 }
 
 /// Handles `Unlock`.
-pub(super) async fn unlock(
+pub(crate) async fn unlock(
     service: &Service,
     context: &Context,
     request: UnlockRequest,
@@ -103,7 +108,9 @@ pub(super) async fn unlock(
     };
     let response = LocalClient::new(service, context)
         .txn(TxnRequest {
-            success: vec![concurrency::operation(Operation::RequestDeleteRange(delete))],
+            success: vec![concurrency::operation(Operation::RequestDeleteRange(
+                delete,
+            ))],
             ..TxnRequest::default()
         })
         .await?;

@@ -13,17 +13,14 @@ use holdfast_state::Reader;
 use holdfast_state::mvcc::range::Selection;
 use holdfast_store::auth::registry_guard::{Enforcement, SIGNING_KEY, WatchRule};
 
-use crate::grpc::status;
-use crate::grpc::status::Status;
-use crate::grpc::Rpc;
-use crate::grpc::AuthRule;
+use crate::grpc::{AuthRule, Rpc, Status, status};
 
 /// The half-open key range in which the Kubernetes API stores its objects.
 const REGISTRY_RANGE: [&[u8]; 2] = [b"/registry/", b"/registry0"];
 
 /// The privilege level of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Privilege {
+pub(crate) enum Privilege {
     Anonymous,
     /// It has a trusted certificate, or is one of etcd's users.
     Authenticated,
@@ -33,7 +30,7 @@ pub(super) enum Privilege {
 
 /// Authorizes the requests of one client. Each check uses the current state, so reads are checked after their barrier.
 #[derive(Clone)]
-pub(super) struct RegistryGuard {
+pub(crate) struct RegistryGuard {
     reader: Reader,
     enforcement: Enforcement,
     by_certificate: Privilege,
@@ -60,7 +57,7 @@ fn read_privilege(key: &[u8], range_end: &[u8]) -> Privilege {
 }
 
 impl RegistryGuard {
-    pub(super) fn new(
+    pub(crate) fn new(
         reader: Reader,
         enforcement: Enforcement,
         by_certificate: Privilege,
@@ -75,12 +72,12 @@ impl RegistryGuard {
     }
 
     /// Checks that a range may be read.
-    pub(super) fn check_read(&self, key: &[u8], range_end: &[u8]) -> Result<(), Status> {
+    pub(crate) fn check_read(&self, key: &[u8], range_end: &[u8]) -> Result<(), Status> {
         self.require(read_privilege(key, range_end))
     }
 
     /// Returns the rule that the watch hub must enforce on the client's user for the lifetime of a watch on this range.
-    pub(super) fn watch_rule(&self, key: &[u8], range_end: &[u8]) -> WatchRule {
+    pub(crate) fn watch_rule(&self, key: &[u8], range_end: &[u8]) -> WatchRule {
         let required = read_privilege(key, range_end);
         if self.by_certificate >= required {
             return WatchRule::default();
@@ -92,7 +89,7 @@ impl RegistryGuard {
     }
 
     /// Checks that an RPC may be called.
-    pub(super) fn check_call(&self, rpc: Rpc) -> Result<(), Status> {
+    pub(crate) fn check_call(&self, rpc: Rpc) -> Result<(), Status> {
         if rpc.rule() != AuthRule::Root {
             return Ok(());
         }
@@ -106,17 +103,20 @@ impl RegistryGuard {
     }
 
     /// Checks that the client may compact, defragment, transfer leadership, and activate or deactivate alarms.
-    pub(super) fn check_maintenance(&self) -> Result<(), Status> {
+    pub(crate) fn check_maintenance(&self) -> Result<(), Status> {
         self.require(Privilege::Authenticated)
     }
 
     /// Checks that a key may be written.
-    pub(super) fn check_put(&self, key: &[u8]) -> Result<(), Status> {
-        self.deny_if(key.starts_with(REGISTRY_RANGE[0]), status::REGISTRY_WRITE_DENIED)
+    pub(crate) fn check_put(&self, key: &[u8]) -> Result<(), Status> {
+        self.deny_if(
+            key.starts_with(REGISTRY_RANGE[0]),
+            status::REGISTRY_WRITE_DENIED,
+        )
     }
 
     /// Checks that a range may be deleted.
-    pub(super) fn check_delete(&self, request: &DeleteRangeRequest) -> Result<(), Status> {
+    pub(crate) fn check_delete(&self, request: &DeleteRangeRequest) -> Result<(), Status> {
         self.deny_if(
             overlaps_registry(&request.key, &request.range_end),
             status::REGISTRY_WRITE_DENIED,
@@ -124,12 +124,12 @@ impl RegistryGuard {
     }
 
     /// Checks that a lease may be granted, kept alive or revoked.
-    pub(super) fn check_lease(&self, id: i64) -> Result<(), Status> {
+    pub(crate) fn check_lease(&self, id: i64) -> Result<(), Status> {
         self.deny_if(id < 0, status::REGISTRY_LEASE_DENIED)
     }
 
     /// Checks the comparisons and both branches of a transaction.
-    pub(super) fn check_txn(&self, request: &TxnRequest) -> Result<(), Status> {
+    pub(crate) fn check_txn(&self, request: &TxnRequest) -> Result<(), Status> {
         let mut operations = request.success.iter().chain(&request.failure);
         operations.try_for_each(|operation| self.check_operation(operation))?;
         request
@@ -183,7 +183,7 @@ mod tests {
         )
     }
 
-    fn check_delete(key: &'static [u8], end: &'static [u8]) -> DeleteRangeRequest {
+    fn delete(key: &'static [u8], end: &'static [u8]) -> DeleteRangeRequest {
         DeleteRangeRequest {
             key: key.into(),
             range_end: end.into(),

@@ -9,6 +9,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use bytes::{BufMut, Bytes, BytesMut};
+use holdfast_net::listener::Peer;
 use holdfast_proto::etcd::etcdserverpb::watch_create_request::FilterType;
 use holdfast_proto::etcd::etcdserverpb::watch_request::RequestUnion;
 use holdfast_proto::etcd::etcdserverpb::{
@@ -21,13 +22,12 @@ use holdfast_store::watch::{
 use prost::Message;
 use prost::encoding::{encode_varint, encoded_len_varint};
 
-use crate::grpc::codec;
 use crate::grpc::codec::InboundBody;
-use crate::grpc::status;
-use crate::grpc::status::Status;
-use crate::registry_guard::RegistryGuard;
-use crate::grpc::reader::MessageReader;
 use crate::grpc::metrics::MethodMetrics;
+use crate::grpc::reader::MessageReader;
+use crate::grpc::{GrpcBody, Rpc, Status, codec, status};
+use crate::registry_guard::RegistryGuard;
+use crate::service::Service;
 
 /// A data frame is closed once it is this long.
 const FRAME_BYTES: usize = 64 * 1024;
@@ -37,6 +37,22 @@ const HEAD_BYTES: usize = 72;
 const HEADER: u8 = 0x0a;
 const WATCH_ID: u8 = 0x10;
 const FRAGMENT: [u8; 2] = [0x38, 0x01];
+
+/// Handles `Watch`.
+pub(crate) fn open(
+    service: &Service,
+    inbound: GrpcBody,
+    peer: &Peer,
+    caller: Caller,
+) -> Result<WatchStream<GrpcBody>, Status> {
+    let hub = service.node.hub();
+    if hub.is_full() {
+        return Err(status::TOO_MANY_STREAMS);
+    }
+    let method = service.method_metrics(Rpc::Watch).clone();
+    let guard = service.guard_for(peer, &caller);
+    Ok(WatchStream::new(inbound, hub, caller, method).with_guard(guard))
+}
 
 /// A `Watch` call: reads the request body and yields the chunks of the response.
 pub struct WatchStream<B> {
@@ -78,7 +94,7 @@ where
     }
 
     /// Applies the registry guard to the stream's watchers.
-    pub(super) fn with_guard(self, guard: RegistryGuard) -> Self {
+    fn with_guard(self, guard: RegistryGuard) -> Self {
         Self {
             guard: Some(guard),
             ..self

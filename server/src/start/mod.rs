@@ -15,9 +15,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use holdfast_etcd::authentication::{Login, Tokens};
-use holdfast_etcd::http::{Access, Endpoints, HttpOnly, Monitoring, Web};
-use holdfast_etcd::service;
+use holdfast_etcd::authentication::{Authenticator, TokenProvider};
+use holdfast_etcd::http::{AccessController, Endpoints, HttpHandler, MetricsRouter};
+use holdfast_etcd::{HttpOnlyRouter, Router};
 use holdfast_net::listener;
 use holdfast_net::listener::{Bound, Listeners, Serve, Socket};
 use holdfast_net::shard::Shards;
@@ -156,7 +156,7 @@ const API: usize = 3;
 /// Starts a node. On return it serves, and everything that was committed before it stopped is applied.
 pub fn start(mut config: Config) -> Result<Running, StartError> {
     let files = rlimit::open_files()?;
-    let tokens = Tokens::new(&config.auth_token).map_err(ConfigError::Invalid)?;
+    let tokens = TokenProvider::parse(&config.auth_token).map_err(ConfigError::Invalid)?;
     let api_access =
         resource::access::Access::open(config.access.clone()).map_err(ConfigError::Invalid)?;
     // Bind first: a start that cannot serve leaves no trace. Clients that connect now wait until the node is ready.
@@ -203,14 +203,14 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
 
     let (stopping, stops) = tokio::sync::watch::channel(false);
     let endpoints = Arc::new(Endpoints::new(node.clone(), config.store.request_timeout));
-    let access = Access::new(&config.cors, &config.host_whitelist);
-    let web = Web::new(endpoints.clone(), access, config.has_gateway);
+    let access = AccessController::new(&config.cors, &config.host_whitelist);
+    let web = HttpHandler::new(endpoints.clone(), access, config.has_gateway);
     let options = service_options(&config, borrowed_tls.is_some());
-    let login = Login::start(tokens, config.bcrypt_cost)?;
+    let login = Authenticator::start(tokens, config.bcrypt_cost)?;
     node.sessions().begin(config.auth_token_ttl);
-    let service = service::Service::new(member.handle().clone(), web, login, options, stops);
+    let service = Router::new(member.handle().clone(), web, login, options, stops);
     let shards = Shards::start(config.client_shards)?;
-    shards.handles()[0].spawn(service.look_after_leader(config.store.election_timeout));
+    shards.handles()[0].spawn(service.monitor_leader(config.store.election_timeout));
     shards.handles()[0].spawn(certificates::watch(in_use));
     let api = Arc::new(Api::new(
         node.clone(),
@@ -233,8 +233,8 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
         holdfast_machinery::scheme::kind::Kinds::builtin();
         shards.handles()[0].spawn(resource::look_after(api.clone()));
     }
-    let http_only = Arc::new(HttpOnly(service.clone()));
-    let monitor = Arc::new(Monitoring(endpoints));
+    let http_only = Arc::new(HttpOnlyRouter(service.clone()));
+    let monitor = Arc::new(MetricsRouter(endpoints));
     let serve = Serving {
         shards: &shards,
         options: listen_options(&config, files),
@@ -268,12 +268,12 @@ fn name_port(advertised: &mut [String], sockets: &[Socket]) {
     }
 }
 
-fn service_options(config: &Config, borrows_tls: bool) -> service::Options {
-    service::Options {
-        unread_timeout: config.unread_timeout,
+fn service_options(config: &Config, borrows_tls: bool) -> holdfast_etcd::Options {
+    holdfast_etcd::Options {
+        response_idle_timeout: config.unread_timeout,
         slow_request: config.slow_request,
         has_extensive_metrics: config.has_extensive_metrics,
-        borrows_tls,
+        uses_kubernetes_ca: borrows_tls,
         guard: match (config.guards_registry, config.listen_api_urls.is_empty()) {
             (false, _) => Enforcement::Never,
             (true, true) => Enforcement::IfMarked,

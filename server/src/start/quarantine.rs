@@ -5,9 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast_etcd::grpc::status::NOT_FOR_LEARNER;
-use holdfast_etcd::grpc::Status;
-use holdfast_etcd::grpc::codec;
+use holdfast_etcd::grpc::status::NOT_SUPPORTED_FOR_LEARNER;
+use holdfast_etcd::grpc::{Status, codec};
 use holdfast_net::body::Body;
 use holdfast_net::listener;
 use holdfast_net::listener::{Arriving, Listeners, Peer, Serve};
@@ -49,11 +48,11 @@ impl Serve for Notice {
         if kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) {
             let is_write = WRITES.contains(&request.uri().path());
             return match is_write {
-                true => codec::refuse(&NOT_FOR_LEARNER),
-                false => codec::refuse(&self.refusal),
+                true => codec::error_response(&NOT_SUPPORTED_FOR_LEARNER),
+                false => codec::error_response(&self.refusal),
             };
         }
-        let reason = serde_json::json!({"health": "false", "reason": self.refusal.text()});
+        let reason = serde_json::json!({"health": "false", "reason": self.refusal.message()});
         let mut response = Response::new(Body::Other(Box::pin(Full::new(Bytes::from(
             reason.to_string(),
         )))));
@@ -67,7 +66,7 @@ impl Serve for Notice {
 /// Stays up until a signal comes.
 pub(super) async fn stay(config: &Config, reason: &str, signals: &mut Signals) -> ExitCode {
     let notice = Arc::new(Notice {
-        refusal: Status::made(Code::Unavailable, format!("etcdserver: {reason}")),
+        refusal: Status::new(Code::Unavailable, format!("etcdserver: {reason}")),
     });
     let ports = [
         (&config.listen_client_urls, &config.client_tls),

@@ -8,11 +8,10 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use holdfast_etcd::grpc::metrics::GrpcMethod;
-use holdfast_etcd::grpc::metrics::methods;
 use holdfast_etcd::grpc::Rpc;
-use holdfast_etcd::grpc::codec::Streamed;
-use holdfast_etcd::watch::Call;
+use holdfast_etcd::grpc::codec::StreamingBody;
+use holdfast_etcd::grpc::metrics::{MethodMetrics, methods};
+use holdfast_etcd::watch::WatchStream;
 use holdfast_proto::command::command::Op;
 use holdfast_proto::command::{Batch, Command};
 use holdfast_proto::etcd::etcdserverpb::request_op::Request as TxnOp;
@@ -287,15 +286,15 @@ impl Inbound {
 }
 
 /// The response body of a Watch call.
-pub(crate) type ResponseBody = Streamed<Call<Inbound>>;
+pub(crate) type ResponseBody = StreamingBody<WatchStream<Inbound>>;
 
 /// Opens a Watch stream on the hub.
 pub(crate) fn open_stream(inbound: Inbound, hub: &Hub) -> ResponseBody {
-    static METHODS: LazyLock<Vec<GrpcMethod>> =
+    static METHODS: LazyLock<Vec<MethodMetrics>> =
         LazyLock::new(|| methods(&Metrics::new().registrar(), false));
     let method = &METHODS[Rpc::Watch as usize];
-    let call = Call::new(inbound, hub, Caller::Node, method.clone());
-    Streamed::new(call, method.begin().into_owned())
+    let call = WatchStream::new(inbound, hub, Caller::Node, method.clone());
+    StreamingBody::new(call, method.begin().into_owned())
 }
 
 /// The client side of one stream.

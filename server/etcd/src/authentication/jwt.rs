@@ -31,8 +31,8 @@ pub struct Signer {
 impl Signer {
     /// Creates a signer from the options that follow `jwt` in `--auth-token`.
     pub(super) fn new(options: &[(&str, &str)]) -> Result<Self, String> {
-        let option = |wanted| {
-            let mut found = options.iter().filter(|(name, _)| *name == wanted);
+        let option = |key| {
+            let mut found = options.iter().filter(|(name, _)| *name == key);
             found.next().map(|(_, value)| *value)
         };
         let name = option("sign-method").unwrap_or_default();
@@ -60,7 +60,10 @@ impl Signer {
             Method::Hmac(algorithm) => {
                 let secret = private.filter(|secret| !secret.is_empty());
                 let secret = secret.ok_or("it needs a priv-key: the file with the secret")?;
-                (None, VerificationKey::Secret(hmac::Key::new(algorithm, &secret)))
+                (
+                    None,
+                    VerificationKey::Secret(hmac::Key::new(algorithm, &secret)),
+                )
             }
             _ => {
                 let private = private
@@ -129,7 +132,9 @@ impl Signer {
             return None;
         }
         let remaining = match time("exp")? {
-            Some(expires) if now < expires => Some(Duration::try_from_secs_f64(expires - now).ok()?),
+            Some(expires) if now < expires => {
+                Some(Duration::try_from_secs_f64(expires - now).ok()?)
+            }
             Some(_) => return None,
             None => None,
         };
@@ -187,7 +192,11 @@ mod tests {
             assert_eq!(verifier.verify(&token, NOW).as_ref(), Some(&expected));
             assert_eq!(verifier.sign("ann", 7, NOW), None);
         }
-        assert_eq!(issuer.verify(&token, NOW + DEFAULT_TTL), None, "the token should have expired");
+        assert_eq!(
+            issuer.verify(&token, NOW + DEFAULT_TTL),
+            None,
+            "the token should have expired"
+        );
         let (message, signature) = token.rsplit_once('.').unwrap();
         let (header, claims) = message.split_once('.').unwrap();
         let root = URL_SAFE_NO_PAD.encode(r#"{"username":"root","revision":7}"#);
@@ -220,11 +229,7 @@ mod tests {
             let certificate = write(dir, "certificate.pem", &certificate.pem());
             round_trip(method, &private, &[&public, &certificate]);
         }
-        let private = write(
-            dir,
-            "rsa.pem",
-            holdfast_testkit::certificates::RSA_TEST_KEY,
-        );
+        let private = write(dir, "rsa.pem", holdfast_testkit::certificates::RSA_TEST_KEY);
         let public = write(
             dir,
             "rsa_public.pem",
@@ -233,11 +238,7 @@ mod tests {
         for method in ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512"] {
             round_trip(method, &private, &[&public]);
         }
-        let old = write(
-            dir,
-            "ec.pem",
-            holdfast_testkit::certificates::EC_TEST_KEY,
-        );
+        let old = write(dir, "ec.pem", holdfast_testkit::certificates::EC_TEST_KEY);
         round_trip("ES256", &old, &[]);
         let secret = write(dir, "secret", "a long secret that only the servers know");
         for method in ["HS256", "HS384", "HS512"] {

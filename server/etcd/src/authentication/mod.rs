@@ -3,7 +3,7 @@
 //! Simple tokens are replicated through the Raft log to every member. JWTs are stateless.
 
 mod jwt;
-mod password_hasher;
+mod passwords;
 
 use std::io;
 use std::sync::{Arc, OnceLock};
@@ -16,7 +16,7 @@ use holdfast_store::raft::node::Node;
 use http::HeaderValue;
 use jwt::Signer;
 use parking_lot::Mutex;
-pub(crate) use password_hasher::PasswordHasher;
+pub(crate) use passwords::PasswordHasher;
 
 /// The token provider (`--auth-token`).
 pub enum TokenProvider {
@@ -105,7 +105,9 @@ impl Authenticator {
         let Some(session) = session else {
             return Some(Caller::Stranger);
         };
-        ConnectionAuth::for_peer(peer).token_cache.set(token, &session);
+        ConnectionAuth::for_peer(peer)
+            .token_cache
+            .set(token, &session);
         Some(Caller::Session(session))
     }
 }
@@ -117,11 +119,11 @@ pub(crate) fn unix_time(node: &Node) -> Duration {
 
 /// The most recent token of a connection, cached to avoid a lookup or a signature check on every request.
 #[derive(Clone, Debug, Default)]
-pub struct TokenCache(Arc<Mutex<Option<CachedToken>>>);
+struct TokenCache(Arc<Mutex<Option<CachedToken>>>);
 
 /// The credentials that are cached for one connection.
 #[derive(Default)]
-pub struct ConnectionAuth {
+pub(crate) struct ConnectionAuth {
     token_cache: TokenCache,
     subject: OnceLock<Option<Holder>>,
 }
@@ -132,7 +134,7 @@ impl ConnectionAuth {
     }
 
     /// The subject of the client certificate, which need not be trusted.
-    pub fn subject(peer: &Peer) -> Option<&Holder> {
+    pub(crate) fn subject(peer: &Peer) -> Option<&Holder> {
         let parse = || Holder::of(&peer.shown.as_ref()?.certificate);
         Self::for_peer(peer).subject.get_or_init(parse).as_ref()
     }
@@ -161,8 +163,14 @@ mod tests {
 
     #[test]
     fn auth_token_flag_is_parsed_as_in_etcd() {
-        assert!(matches!(TokenProvider::parse(""), Ok(TokenProvider::Disabled)));
-        assert!(matches!(TokenProvider::parse("simple"), Ok(TokenProvider::Simple)));
+        assert!(matches!(
+            TokenProvider::parse(""),
+            Ok(TokenProvider::Disabled)
+        ));
+        assert!(matches!(
+            TokenProvider::parse("simple"),
+            Ok(TokenProvider::Simple)
+        ));
         for (spec, reason) in [
             ("secret", "it must be simple, jwt"),
             ("jwt", "its sign-method is \"\""),

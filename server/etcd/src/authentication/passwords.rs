@@ -231,7 +231,8 @@ mod tests {
         // This job blocks the thread until all others are queued.
         let (go, wait) = channel::<()>();
         let first = passwords.run("10.0.0.1:1".parse().unwrap(), move || wait.recv().is_ok());
-        let flood = join_all((1..MAX_PENDING_PER_CONNECTION).map(|_| submit("flood", "10.0.0.1:1")));
+        let flood =
+            join_all((1..MAX_PENDING_PER_CONNECTION).map(|_| submit("flood", "10.0.0.1:1")));
         let last = async {
             let rejected = submit("flood", "10.0.0.1:1").await;
             assert_eq!(rejected, Err(CallError::TooManyRequests));

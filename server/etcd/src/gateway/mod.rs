@@ -1,86 +1,77 @@
-//! The JSON gateway: etcd's calls as POST requests below `/v3/`, with messages as JSON.
+//! The JSON gateway: etcd's RPCs as POST requests under `/v3/`, with JSON messages.
 //!
-//! Each request becomes a gRPC call, which is handled like one from the wire, and the answer becomes JSON. So checks,
-//! limits, deadlines, errors and counters are those of gRPC. Calls that come by gRPC do not pass through here.
+//! Each request is translated to a gRPC call and dispatched like any other, and the response is translated back.
+//! Validation, limits, deadlines, errors and metrics are therefore the same as for gRPC.
 
+mod json;
 mod request;
 mod response;
-mod read;
-mod write;
 
 use std::collections::HashMap;
 use std::pin::{Pin, pin};
 use std::sync::LazyLock;
 use std::task::Poll;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use holdfast_net::body::{Body, BrokenOff};
 use holdfast_net::listener::{Arriving, Peer};
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, WWW_AUTHENTICATE};
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http_body::{Body as _, Frame};
 use http_body_util::{BodyExt, Full};
-use prost::Message as _;
 use prost_reflect::{DescriptorPool, MessageDescriptor};
-use request::ErrorSlot;
-use request::RequestFrames;
+use request::{ErrorSlot, RequestFrames};
 use tokio::time::{Instant, timeout_at};
 use tonic::Code;
 
-use crate::grpc::codec::InboundBody;
-use crate::grpc::codec::PREFIX_LEN;
-use crate::grpc::codec::put_prefix;
-use crate::grpc::GrpcBody;
-use crate::service::GRPC_OVERHEAD_BYTES;
-use crate::grpc::Rpc;
-use crate::service::Service;
-use crate::grpc::Status;
-use crate::grpc::status;
-use crate::grpc::parse_timeout;
-use crate::grpc::lazy_timeout;
+use crate::dispatch::dispatch;
+use crate::grpc::codec::{self, InboundBody};
+use crate::grpc::{GrpcBody, Rpc, Status, lazy_timeout, parse_timeout, status};
+use crate::service::{GRPC_OVERHEAD_BYTES, Service};
 
-/// How much longer than the longest message its JSON may be: base64 takes a third more, names and blanks the rest.
+/// The maximum size of a JSON request relative to the gRPC limit. Base64 adds a third, and the rest is for field names
+/// and whitespace.
 const JSON_SIZE_FACTOR: usize = 2;
 
-/// HTTP headers that become metadata of the call carry this prefix.
+/// The prefix of HTTP headers that are forwarded as gRPC metadata.
 const METADATA_PREFIX: &str = "grpc-metadata-";
 
 static GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 static JSON: HeaderValue = HeaderValue::from_static("application/json");
 
-/// All paths of the gateway.
-pub(super) struct Gateway {
+/// The gateway's routing table.
+pub(crate) struct Gateway {
     routes: HashMap<&'static str, Route>,
 }
 
-/// One path.
+/// The RPC behind a gateway path.
 struct Route {
-    call: Uri,
+    grpc_uri: Uri,
     request: MessageDescriptor,
-    answer: MessageDescriptor,
+    response: MessageDescriptor,
     is_client_streaming: bool,
     is_server_streaming: bool,
 }
 
 impl Gateway {
-    /// The gateway of every node in this process, made for the first request.
-    pub(super) fn get() -> &'static Self {
+    /// Returns the process-wide gateway, which is built on first use.
+    pub(crate) fn get() -> &'static Self {
         static GATEWAY: LazyLock<Gateway> = LazyLock::new(Gateway::new);
         &GATEWAY
     }
 
-    /// Reads the descriptions of all messages.
+    /// Builds the routes from the RPC table and the protobuf descriptors.
     fn new() -> Self {
         let pool = DescriptorPool::decode(holdfast_proto::DESCRIPTORS)
-            .expect("the descriptors are those that the messages were made from");
+            .expect("the embedded descriptors are valid");
         let route = |(path, rpc): (&'static str, Rpc)| {
             let (service, name) = rpc.names();
             let service = pool.get_service_by_name(service)?;
             let method = service.methods().find(|method| method.name() == name)?;
             let route = Route {
-                call: Uri::from_static(rpc.path()),
+                grpc_uri: Uri::from_static(rpc.path()),
                 request: method.input(),
-                answer: method.output(),
+                response: method.output(),
                 is_client_streaming: method.is_client_streaming(),
                 is_server_streaming: method.is_server_streaming(),
             };
@@ -94,13 +85,13 @@ impl Gateway {
         }
     }
 
-    /// Whether a path belongs to the gateway.
-    pub(super) fn serves(path: &str) -> bool {
+    /// Returns whether a path belongs to the gateway.
+    pub(crate) fn serves(path: &str) -> bool {
         route_path(path).is_some()
     }
 
-    /// Answers a request for one of its paths.
-    pub(super) async fn respond(
+    /// Handles a request for a gateway path.
+    pub(crate) async fn respond(
         &self,
         service: &Service,
         peer: &Peer,
@@ -116,7 +107,7 @@ impl Gateway {
     }
 }
 
-/// The path as the table of routes has it.
+/// Strips the version prefix from a path.
 fn route_path(path: &str) -> Option<&str> {
     path.strip_prefix("/v3/")
         .or_else(|| path.strip_prefix("/v3beta/"))
@@ -131,7 +122,8 @@ impl Route {
     ) -> Result<Response<Body>, Status> {
         let metadata = metadata(request.headers())?;
         let deadline = deadline(&metadata);
-        let limit = JSON_SIZE_FACTOR * (service.member.config.max_request_bytes + GRPC_OVERHEAD_BYTES);
+        let limit =
+            JSON_SIZE_FACTOR * (service.member.config.max_request_bytes + GRPC_OVERHEAD_BYTES);
         let request_error = ErrorSlot::default();
         let started = if self.is_client_streaming {
             let requests = RequestFrames::new(
@@ -140,43 +132,53 @@ impl Route {
                 limit,
                 request_error.clone(),
             );
-            let call = service.grpc(peer, self.call(metadata, requests));
+            let call = dispatch(service, peer, self.grpc_request(metadata, requests));
             Box::pin(with_deadline(deadline, await_start(call, &request_error))).await
         } else {
             let timeout = service.member.config.request_timeout;
             let json = lazy_timeout(read_all(request.into_body(), limit), timeout).await??;
             let frame = encode_request(&self.request, &json)?;
-            let call = service.grpc(peer, self.call(metadata, Full::new(frame)));
+            let call = dispatch(service, peer, self.grpc_request(metadata, Full::new(frame)));
             with_deadline(deadline, await_start(call, &request_error)).await
         };
         match started {
-            Ok(started) => self.answer(started, deadline, request_error),
+            Ok(started) => self.http_response(started, deadline, request_error),
             Err(status) if self.is_server_streaming => Ok(stream_error_response(&status)),
             Err(status) => Err(status),
         }
     }
 
-    /// The gRPC call that a request stands for.
-    fn call(&self, metadata: HeaderMap, body: impl InboundBody + Send + 'static) -> Request<GrpcBody> {
+    /// Builds the gRPC request.
+    fn grpc_request(
+        &self,
+        metadata: HeaderMap,
+        body: impl InboundBody + Send + 'static,
+    ) -> Request<GrpcBody> {
         let mut call = Request::new(GrpcBody::from_gateway(body));
         *call.method_mut() = Method::POST;
-        *call.uri_mut() = self.call.clone();
+        *call.uri_mut() = self.grpc_uri.clone();
         *call.headers_mut() = metadata;
         call
     }
 
-    /// Makes the response of a call that has begun to answer. Only a stream still needs the deadline.
-    fn answer(
+    /// Builds the HTTP response of a started call. The deadline only applies to streams from here on.
+    fn http_response(
         &self,
         StartedCall { first, body }: StartedCall,
         deadline: Option<Instant>,
         request_error: ErrorSlot,
     ) -> Result<Response<Body>, Status> {
         let body: Body = if self.is_server_streaming {
-            let lines = response::JsonLines::new(body, first, self.answer.clone(), deadline, request_error);
+            let lines = response::JsonLines::new(
+                body,
+                first,
+                self.response.clone(),
+                deadline,
+                request_error,
+            );
             Body::Other(Box::pin(lines))
         } else {
-            response::unary_body(body, first, &self.answer)?
+            response::unary_body(body, first, &self.response)?
         };
         let mut response = Response::new(body);
         let headers = response.headers_mut();
@@ -189,14 +191,14 @@ impl Route {
     }
 }
 
-/// A call that has begun to answer.
+/// A call whose response has started.
 struct StartedCall {
-    /// What was taken from the body.
+    /// The data already read from `body`.
     first: Bytes,
     body: Body,
 }
 
-/// Waits for the beginning of a call's answer, because it decides on the status.
+/// Waits for the first frame of the response, which determines the HTTP status.
 async fn await_start(
     call: impl Future<Output = Response<Body>>,
     request_error: &ErrorSlot,
@@ -204,7 +206,7 @@ async fn await_start(
     let (head, mut body) = call.await.into_parts();
     check_status(&head.headers)?;
     let first = std::future::poll_fn(|context| {
-        // The body reads the requests, too, and so may find an invalid one.
+        // Polling the response also reads the requests, which may turn out to be invalid.
         match (Pin::new(&mut body).poll_frame(context), request_error.get()) {
             (Poll::Pending, Some(status)) => Poll::Ready(Err(status.clone())),
             (polled, _) => polled.map(Ok),
@@ -223,40 +225,41 @@ async fn await_start(
     Ok(StartedCall { first, body })
 }
 
-/// Waits for `call` until the deadline. If that has passed already, the call is not even begun.
+/// Awaits `call` until the deadline. If that has already passed, the call is never started.
 async fn with_deadline<T>(
     deadline: Option<Instant>,
     call: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, Status> {
     let call = pin!(call);
-    let reply = match deadline {
+    let result = match deadline {
         None => return call.await,
         Some(deadline) if deadline <= Instant::now() => None,
         Some(deadline) => timeout_at(deadline, call).await.ok(),
     };
-    reply.unwrap_or(Err(status::DEADLINE_EXCEEDED))
+    result.unwrap_or(Err(status::DEADLINE_EXCEEDED))
 }
 
-/// Until when the client waits, if it has said so. Not every method looks at this: a gRPC client goes away by itself.
+/// Returns the client's deadline, if any. The gateway must enforce it, because some handlers rely on a gRPC client
+/// canceling the call.
 fn deadline(metadata: &HeaderMap) -> Option<Instant> {
-    let text = metadata.get(&GRPC_TIMEOUT)?.to_str().ok()?;
-    Some(Instant::now() + parse_timeout(text)?)
+    let header = metadata.get(&GRPC_TIMEOUT)?.to_str().ok()?;
+    Some(Instant::now() + parse_timeout(header)?)
 }
 
-/// The metadata of the call: the headers that grpc-gateway passes on, as far as the node reads them.
+/// Builds the gRPC metadata from those headers that grpc-gateway forwards and the node uses.
 fn metadata(headers: &HeaderMap) -> Result<HeaderMap, Status> {
     let mut metadata = HeaderMap::new();
     for (name, value) in headers {
         if name == GRPC_TIMEOUT {
-            let text = value.to_str().unwrap_or_default();
-            if parse_timeout(text).is_none() {
-                return Err(status::invalid_timeout(text));
+            let header = value.to_str().unwrap_or_default();
+            if parse_timeout(header).is_none() {
+                return Err(status::invalid_timeout(header));
             }
             metadata.insert(name.clone(), value.clone());
         } else if name == AUTHORIZATION {
             metadata.append(name.clone(), value.clone());
         } else if let Some(rest) = name.as_str().strip_prefix(METADATA_PREFIX)
-            // A timeout has a header of its own.
+            // The timeout is only accepted in its own header.
             && rest != GRPC_TIMEOUT
             && let Ok(name) = HeaderName::from_bytes(rest.as_bytes())
         {
@@ -266,7 +269,7 @@ fn metadata(headers: &HeaderMap) -> Result<HeaderMap, Status> {
     Ok(metadata)
 }
 
-/// All of a body, unless it is longer than `limit`.
+/// Reads a whole body of at most `limit` bytes.
 async fn read_all(mut body: Arriving, limit: usize) -> Result<Bytes, Status> {
     let mut chunks = Vec::new();
     let mut length = 0;
@@ -282,14 +285,10 @@ async fn read_all(mut body: Arriving, limit: usize) -> Result<Bytes, Status> {
     Ok(chunks.concat().into())
 }
 
-/// The first JSON value as a gRPC message with its prefix.
+/// Converts the first JSON value to a length-prefixed gRPC message.
 fn encode_request(descriptor: &MessageDescriptor, json: &[u8]) -> Result<Bytes, Status> {
-    let message = read::message(descriptor, json).map_err(|error| status::invalid_json(&error))?;
-    let length = message.encoded_len();
-    let mut frame = BytesMut::with_capacity(PREFIX_LEN + length);
-    put_prefix(&mut frame, length);
-    frame.put_slice(&message.encode_to_vec());
-    Ok(frame.freeze())
+    let message = json::decode(descriptor, json).map_err(|error| status::invalid_json(&error))?;
+    Ok(codec::frame(&message))
 }
 
 /// Fails if the headers or trailers of a gRPC response report a failure.
@@ -302,10 +301,9 @@ fn check_status(headers: &HeaderMap) -> Result<(), Status> {
     }
 }
 
-/// An error as etcd's gateway writes it.
+/// Builds an error response like that of etcd's gateway.
 fn error_response(status: &Status) -> Response<Body> {
-    let mut json = Vec::new();
-    response::put_error(status, &mut json);
+    let json = response::error_json(status).into_bytes();
     let mut response = json_error(status, json);
     if status.code() == Code::Unauthenticated {
         response
@@ -315,7 +313,7 @@ fn error_response(status: &Status) -> Response<Body> {
     response
 }
 
-/// The error of a stream that has sent nothing yet: its only line.
+/// Builds the response of a stream that failed before its first message. The error is its only line.
 fn stream_error_response(status: &Status) -> Response<Body> {
     json_error(status, response::error_line(status))
 }
@@ -330,7 +328,7 @@ fn json_error(status: &Status, json: Vec<u8>) -> Response<Body> {
 fn http_status(code: Code) -> StatusCode {
     match code {
         Code::Ok => StatusCode::OK,
-        // 499, which only a client that is gone would see.
+        // 499 Client Closed Request, which no connected client receives.
         Code::Cancelled => StatusCode::from_u16(499).unwrap_or(StatusCode::BAD_REQUEST),
         Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => {
             StatusCode::BAD_REQUEST

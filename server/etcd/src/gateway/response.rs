@@ -1,7 +1,6 @@
-//! Answers of gRPC calls as JSON: one object, or one per line for a call that answers more than once.
+//! Converts gRPC responses to JSON: one object for a unary call, and one object per line for a streaming call.
 
 use std::convert::Infallible;
-use std::io::Write as _;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
@@ -14,27 +13,23 @@ use tokio::time::{Instant, Sleep, sleep_until};
 use tonic::Code;
 
 use super::check_status;
+use super::json::{self, EncodeError, Encoder};
 use super::request::ErrorSlot;
-use super::write::{self, Malformed, Writer};
 use crate::grpc::codec::PREFIX_LEN;
-use crate::grpc::Status;
-use crate::grpc::status;
+use crate::grpc::{Status, status};
 
-/// Writes an error as etcd's gateway does; it never has details.
-pub(super) fn put_error(status: &Status, json: &mut Vec<u8>) {
-    // Writing to a vector cannot fail.
-    let _ = write!(json, r#"{{"code":{},"message":"#, status.code() as i32);
-    write::text(status.message(), json);
-    json.push(b'}');
+/// Returns the JSON of an error in the format of etcd's gateway. It never has details.
+pub(super) fn error_json(status: &Status) -> String {
+    serde_json::json!({"code": status.code() as i32, "message": status.message()}).to_string()
 }
 
-/// The length that a gRPC message says it has.
+/// Returns the length in the prefix of a gRPC message.
 fn announced_len(frame: &[u8]) -> Option<usize> {
     let [_, length @ ..] = *frame.first_chunk::<PREFIX_LEN>()?;
     Some(u32::from_be_bytes(length) as usize)
 }
 
-/// The answer of a call that answers once. `first` is what was taken from its body.
+/// Converts the response of a unary call. `first` is the data already read from `body`.
 pub(super) fn unary_body(
     body: Body,
     first: Bytes,
@@ -42,48 +37,49 @@ pub(super) fn unary_body(
 ) -> Result<Body, Status> {
     if announced_len(&first) == Some(first.len().saturating_sub(PREFIX_LEN)) {
         let mut json = Vec::new();
-        write::message(descriptor, &first[PREFIX_LEN..], &mut json).map_err(|error| conversion_failure(&error))?;
+        json::encode(descriptor, &first[PREFIX_LEN..], &mut json)
+            .map_err(|error| conversion_failure(&error))?;
         return Ok(Body::Other(Box::pin(Full::from(json))));
     }
     let mut json = Vec::new();
     let this = ChunkedJson {
         body,
         buffer: first.into(),
-        left: None,
-        writer: Some(Writer::new(descriptor.clone(), &mut json)),
+        remaining: None,
+        encoder: Some(Encoder::new(descriptor.clone(), &mut json)),
         json,
     };
     Ok(Body::Fragile(Box::pin(this)))
 }
 
-fn conversion_failure(error: &Malformed) -> Status {
-    tracing::error!(%error, "the JSON gateway cannot write an answer; please report this");
+fn conversion_failure(error: &EncodeError) -> Status {
+    tracing::error!(%error, "the JSON gateway cannot encode a response; please report this");
     status::STORE_FAILURE
 }
 
-/// A long answer, written as its pieces come. If the answer ends too early, the body breaks off, because the status was
-/// sent already.
+/// A large response, converted as its chunks arrive. If the call fails, the body is aborted, because the HTTP status
+/// has already been sent.
 struct ChunkedJson {
     body: Body,
-    /// The prefix at first, then the part of a field that is not complete.
+    /// Unconverted bytes: the message prefix at first, then an incomplete field.
     buffer: BytesMut,
-    /// How much of the message is not written yet; unknown before its prefix.
-    left: Option<usize>,
-    /// None at the end.
-    writer: Option<Writer>,
+    /// The number of message bytes not yet converted. `None` until the prefix is read.
+    remaining: Option<usize>,
+    /// `None` once the body has ended.
+    encoder: Option<Encoder>,
     json: Vec<u8>,
 }
 
 impl ChunkedJson {
-    fn write(&mut self) -> Result<(), Malformed> {
-        if let (None, Some(length)) = (self.left, announced_len(&self.buffer)) {
+    fn write(&mut self) -> Result<(), EncodeError> {
+        if let (None, Some(length)) = (self.remaining, announced_len(&self.buffer)) {
             self.buffer.advance(PREFIX_LEN);
-            self.left = Some(length);
+            self.remaining = Some(length);
         }
-        if let (Some(left), Some(writer)) = (&mut self.left, &mut self.writer) {
-            let written = writer.fields(&self.buffer, &mut self.json)?;
+        if let (Some(remaining), Some(encoder)) = (&mut self.remaining, &mut self.encoder) {
+            let written = encoder.write(&self.buffer, &mut self.json)?;
             self.buffer.advance(written);
-            *left = left.saturating_sub(written);
+            *remaining = remaining.saturating_sub(written);
         }
         Ok(())
     }
@@ -101,7 +97,7 @@ impl http_body::Body for ChunkedJson {
         loop {
             if let Err(error) = this.write() {
                 let _ = conversion_failure(&error);
-                this.writer = None;
+                this.encoder = None;
                 this.json.clear();
                 return Poll::Ready(Some(Err(BrokenOff)));
             }
@@ -109,7 +105,7 @@ impl http_body::Body for ChunkedJson {
                 let json = std::mem::take(&mut this.json);
                 return Poll::Ready(Some(Ok(Frame::data(json.into()))));
             }
-            if this.writer.is_none() {
+            if this.encoder.is_none() {
                 return Poll::Ready(None);
             }
             let frame = ready!(Pin::new(&mut this.body).poll_frame(context)).transpose()?;
@@ -121,34 +117,34 @@ impl http_body::Body for ChunkedJson {
                 Some(Err(trailers)) => is_success(&trailers),
                 None => false,
             };
-            let is_whole = this.left == Some(0) && this.buffer.is_empty();
-            match this.writer.take() {
-                Some(writer) if has_succeeded && is_whole => writer.end(&mut this.json),
+            let is_complete = this.remaining == Some(0) && this.buffer.is_empty();
+            match this.encoder.take() {
+                Some(encoder) if has_succeeded && is_complete => encoder.finish(&mut this.json),
                 _ => return Poll::Ready(Some(Err(BrokenOff))),
             }
         }
     }
 }
 
-/// Whether a frame of trailers says that the call succeeded.
+/// Returns whether a trailers frame reports success.
 fn is_success(end: &Frame<Bytes>) -> bool {
     let status = end.trailers_ref().and_then(tonic::Status::from_header_map);
     status.is_some_and(|status| status.code() == Code::Ok)
 }
 
-/// The answers of a call that answers more than once, one object per line.
+/// The response of a streaming call, with one JSON object per line.
 pub(super) struct JsonLines {
     body: Body,
     buffer: BytesMut,
     descriptor: MessageDescriptor,
-    /// Until when the client waits.
+    /// Fires at the client's deadline.
     deadline: Option<Pin<Box<Sleep>>>,
     request_error: ErrorSlot,
     is_finished: bool,
 }
 
 impl JsonLines {
-    /// `first` is what was taken from the body.
+    /// `first` is the data already read from `body`.
     pub(super) fn new(
         body: Body,
         first: Bytes,
@@ -166,8 +162,8 @@ impl JsonLines {
         }
     }
 
-    /// The lines of all messages that are fully there.
-    fn lines(&mut self) -> Result<Vec<u8>, Malformed> {
+    /// Converts all complete messages in the buffer.
+    fn lines(&mut self) -> Result<Vec<u8>, EncodeError> {
         let mut json = Vec::new();
         while let Some(length) = announced_len(&self.buffer) {
             if self.buffer.len() < PREFIX_LEN + length {
@@ -175,7 +171,7 @@ impl JsonLines {
             }
             let message = &self.buffer[PREFIX_LEN..PREFIX_LEN + length];
             json.extend_from_slice(br#"{"result":"#);
-            write::message(&self.descriptor, message, &mut json)?;
+            json::encode(&self.descriptor, message, &mut json)?;
             json.extend_from_slice(b"}\n");
             self.buffer.advance(PREFIX_LEN + length);
         }
@@ -183,12 +179,9 @@ impl JsonLines {
     }
 }
 
-/// The last line of a stream that failed.
+/// Returns the last line of a failed stream.
 pub(super) fn error_line(status: &Status) -> Vec<u8> {
-    let mut json = br#"{"error":"#.to_vec();
-    put_error(status, &mut json);
-    json.extend_from_slice(b"}\n");
-    json
+    format!("{{\"error\":{}}}\n", error_json(status)).into_bytes()
 }
 
 impl http_body::Body for JsonLines {
@@ -199,42 +192,42 @@ impl http_body::Body for JsonLines {
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        let lines = self.get_mut();
+        let this = self.get_mut();
         let line = |json: Vec<u8>| Poll::Ready(Some(Ok(Frame::data(json.into()))));
         loop {
-            if lines.is_finished {
+            if this.is_finished {
                 return Poll::Ready(None);
             }
-            match lines.lines() {
+            match this.lines() {
                 Ok(json) if json.is_empty() => {}
                 Ok(json) => return line(json),
                 Err(error) => {
-                    lines.is_finished = true;
+                    this.is_finished = true;
                     return line(error_line(&conversion_failure(&error)));
                 }
             }
-            if let Some(deadline) = &mut lines.deadline
+            if let Some(deadline) = &mut this.deadline
                 && deadline.as_mut().poll(context).is_ready()
             {
-                lines.is_finished = true;
+                this.is_finished = true;
                 return line(error_line(&status::DEADLINE_EXCEEDED));
             }
-            // The body reads the requests, too, and so may find an invalid one.
-            let polled = Pin::new(&mut lines.body).poll_frame(context);
-            if let (true, Some(status)) = (polled.is_pending(), lines.request_error.get()) {
-                lines.is_finished = true;
+            // Polling the response also reads the requests, which may turn out to be invalid.
+            let polled = Pin::new(&mut this.body).poll_frame(context);
+            if let (true, Some(status)) = (polled.is_pending(), this.request_error.get()) {
+                this.is_finished = true;
                 return line(error_line(status));
             }
             match ready!(polled) {
-                None => lines.is_finished = true,
+                None => this.is_finished = true,
                 Some(Err(BrokenOff)) => {
-                    lines.is_finished = true;
+                    this.is_finished = true;
                     return line(error_line(&status::STORE_FAILURE));
                 }
                 Some(Ok(frame)) => match frame.into_data() {
-                    Ok(data) => lines.buffer.extend_from_slice(&data),
+                    Ok(data) => this.buffer.extend_from_slice(&data),
                     Err(frame) => {
-                        lines.is_finished = true;
+                        this.is_finished = true;
                         let reply = frame.trailers_ref().map_or(Ok(()), check_status);
                         if let Err(status) = reply {
                             return line(error_line(&status));

@@ -19,8 +19,7 @@ use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep_until};
 
 use super::codec::ResponseStream;
-use super::status;
-use super::status::Status;
+use super::{Status, status};
 
 /// The idle timeout that applies while other responses are waiting for memory.
 const CONTENDED_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -29,14 +28,14 @@ const CONTENDED_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 const CONTENTION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The memory budget shared by all large responses, in KiB.
-pub(super) struct MemoryBudget {
+pub(crate) struct MemoryBudget {
     free: Arc<Semaphore>,
     /// The number of responses that are waiting for memory.
     waiting: AtomicUsize,
 }
 
 impl MemoryBudget {
-    pub(super) fn new(kib: u32) -> Self {
+    pub(crate) fn new(kib: u32) -> Self {
         Self {
             free: Arc::new(Semaphore::new(kib as usize)),
             waiting: AtomicUsize::new(0),
@@ -44,7 +43,7 @@ impl MemoryBudget {
     }
 
     /// Reserves `kib` of memory, waiting in FIFO order for at most `timeout`.
-    pub(super) async fn acquire(
+    pub(crate) async fn acquire(
         &self,
         kib: u32,
         timeout: Duration,
@@ -62,7 +61,7 @@ impl MemoryBudget {
     }
 
     /// Reserves `kib` of memory if it is available immediately.
-    pub(super) fn try_acquire(&self, kib: u32) -> Option<OwnedSemaphorePermit> {
+    pub(crate) fn try_acquire(&self, kib: u32) -> Option<OwnedSemaphorePermit> {
         self.free.clone().try_acquire_many_owned(kib).ok()
     }
 
@@ -89,7 +88,7 @@ impl Drop for WaiterGuard<'_> {
 
 /// A response stream that is dropped, releasing its resources, if the client reads nothing for too long. The client
 /// then receives an error instead of the rest.
-pub(super) struct IdleTimeout {
+pub(crate) struct IdleTimeout {
     state: Arc<Mutex<State>>,
     timer: AbortHandle,
 }
@@ -104,7 +103,7 @@ struct State {
 impl IdleTimeout {
     /// Gives the client `timeout` to poll for each chunk. If `chunks` holds a reservation from `memory`, the timeout is
     /// shorter while that budget is contended. Must be called on the connection's runtime.
-    pub(super) fn new(
+    pub(crate) fn new(
         chunks: ResponseStream,
         timeout: Duration,
         memory: Option<Arc<MemoryBudget>>,
@@ -135,7 +134,9 @@ async fn run_timer(
 ) {
     let mut deadline = Instant::now() + timeout;
     loop {
-        let next_check = memory.as_ref().map_or(deadline, |_| Instant::now() + CONTENTION_CHECK_INTERVAL);
+        let next_check = memory
+            .as_ref()
+            .map_or(deadline, |_| Instant::now() + CONTENTION_CHECK_INTERVAL);
         sleep_until(deadline.min(next_check)).await;
         let is_contended = memory.as_ref().is_some_and(|memory| memory.is_contended());
         let Some(state) = state.upgrade() else {
@@ -237,7 +238,10 @@ mod tests {
         let minute = Duration::from_secs(60);
         let _unread = IdleTimeout::new(Box::pin(chunks), minute, Some(memory.clone()), PEER);
         let permit = memory.acquire(1, minute / 2).await;
-        assert!(permit.is_ok(), "the memory should be released before the idle timeout");
+        assert!(
+            permit.is_ok(),
+            "the memory should be released before the idle timeout"
+        );
         assert!(!memory.is_contended());
     }
 

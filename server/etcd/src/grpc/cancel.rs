@@ -1,7 +1,6 @@
 //! Cancels streams at the client's deadline and, if they require a leader, when the member has lost its leader.
 
 use std::pin::Pin;
-use std::sync::Weak;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -9,15 +8,10 @@ use bytes::Bytes;
 use futures_util::Stream;
 use tokio::sync::watch;
 
-use crate::service::Service;
-use super::status;
-use super::status::Status;
-
-/// The number of consecutive checks without a leader after which streams are canceled.
-const MAX_NO_LEADER_CHECKS: u32 = 3;
+use super::{Status, status};
 
 /// Notifies the streams that require a leader that there is none.
-pub(super) struct LeaderLossNotifier(watch::Sender<()>);
+pub(crate) struct LeaderLossNotifier(watch::Sender<()>);
 
 impl Default for LeaderLossNotifier {
     fn default() -> Self {
@@ -25,8 +19,15 @@ impl Default for LeaderLossNotifier {
     }
 }
 
+impl LeaderLossNotifier {
+    /// Cancels all open streams that require a leader.
+    pub(crate) fn notify(&self) {
+        self.0.send_replace(());
+    }
+}
+
 /// A response stream that fails when `end` completes.
-pub(super) struct Cancellable<S> {
+pub(crate) struct Cancellable<S> {
     chunks: S,
     end: Pin<Box<dyn Future<Output = Status> + Send>>,
 }
@@ -34,7 +35,7 @@ pub(super) struct Cancellable<S> {
 impl<S> Cancellable<S> {
     /// Cancels `chunks` after `timeout` and, if `require_leader`, at the next notification of `leader_loss`. Must be
     /// called on the connection's runtime.
-    pub(super) fn new(
+    pub(crate) fn new(
         chunks: S,
         timeout: Option<Duration>,
         leader_loss: &LeaderLossNotifier,
@@ -80,30 +81,6 @@ where
     }
 }
 
-/// Looks after the leader, and cuts streams when there has been none for long. Ends with the service.
-pub(super) async fn monitor_leader(service: Weak<Service>, election_timeout: Duration) {
-    let mut missing = 0;
-    loop {
-        tokio::time::sleep(election_timeout).await;
-        let Some(service) = service.upgrade() else {
-            return;
-        };
-        if service.node.status().has_leader {
-            missing = 0;
-            continue;
-        }
-        missing += 1;
-        if missing >= MAX_NO_LEADER_CHECKS {
-            service.leader_loss.0.send_replace(());
-        }
-        if missing == MAX_NO_LEADER_CHECKS {
-            tracing::warn!(
-                "no leader for three election timeouts: canceling the streams that require a leader"
-            );
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use futures_util::{StreamExt as _, stream};
@@ -131,16 +108,26 @@ mod tests {
             Cancellable::new(stream::pending(), None, &leader_loss, false),
             Cancellable::new(stream::pending(), Some(short), &leader_loss, false),
         ];
-        leader_loss.0.send_replace(());
+        leader_loss.notify();
         let status = |code, message: &str| Some((code, message.to_owned()));
         let leader_lost = status(Code::Unavailable, "etcdserver: no leader");
         let deadline = status(Code::DeadlineExceeded, "context deadline exceeded");
-        for (stream, expected) in streams.into_iter().zip([leader_lost.clone(), leader_lost, None, deadline]) {
+        for (stream, expected) in
+            streams
+                .into_iter()
+                .zip([leader_lost.clone(), leader_lost, None, deadline])
+        {
             assert_eq!(end(stream).await, expected);
         }
         // A notification does not affect streams that are opened later.
         assert_eq!(
-            end(Cancellable::new(stream::pending(), None, &leader_loss, true)).await,
+            end(Cancellable::new(
+                stream::pending(),
+                None,
+                &leader_loss,
+                true
+            ))
+            .await,
             None
         );
     }

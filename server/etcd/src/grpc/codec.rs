@@ -1,6 +1,6 @@
 //! The gRPC wire format: reads messages from request bodies, and builds response bodies with as few frames as possible.
 //!
-//! A unary response is a single data frame followed by the trailers. Only range responses larger than [`CHUNK_BYTES`]
+//! A unary response is a single data frame followed by the trailers. Only range responses larger than `CHUNK_BYTES`
 //! are split into chunks. These are encoded when the connection polls for them, so a response of any size keeps only a
 //! few chunks in memory and reuses warm buffers.
 
@@ -20,13 +20,11 @@ use http_body_util::BodyExt;
 use prost::Message;
 use tonic::Code;
 
-use super::status;
-use super::status::Status;
-use super::metrics::CallMetrics;
-use super::metrics::MethodMetrics;
+use super::metrics::{CallMetrics, MethodMetrics};
+use super::{Status, status};
 
 /// The approximate chunk size of large responses.
-pub const CHUNK_BYTES: usize = 128 * 1024;
+pub(crate) const CHUNK_BYTES: usize = 128 * 1024;
 
 /// The size of the compression flag and length that precede each message.
 pub const PREFIX_LEN: usize = 5;
@@ -35,7 +33,7 @@ pub const PREFIX_LEN: usize = 5;
 const MAX_BUFFER_GROWTH: usize = 8;
 
 /// The maximum size of a sent message, as in etcd. Client libraries do not accept larger ones.
-pub const MAX_MESSAGE_BYTES: usize = 0x7fff_ffff;
+pub(crate) const MAX_MESSAGE_BYTES: usize = 0x7fff_ffff;
 
 static APPLICATION_GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
 static GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
@@ -46,7 +44,7 @@ pub trait InboundBody: http_body::Body<Data = Bytes, Error: Into<Status>> + Unpi
 impl<B: http_body::Body<Data = Bytes, Error: Into<Status>> + Unpin> InboundBody for B {}
 
 /// A response that is produced while it is sent. Chunks need not align with messages. An error ends the stream.
-pub type ResponseStream = Pin<Box<dyn Stream<Item = Result<Bytes, Status>> + Send>>;
+pub(crate) type ResponseStream = Pin<Box<dyn Stream<Item = Result<Bytes, Status>> + Send>>;
 
 /// A response body that sends a stream of chunks, then the final status as trailers, and records that status.
 pub struct StreamingBody<S> {
@@ -90,7 +88,7 @@ where
 }
 
 /// Returns the trailers of a call that failed after its response had started.
-pub fn failure(status: &Status) -> HeaderMap {
+pub(crate) fn failure(status: &Status) -> HeaderMap {
     let mut trailers = HeaderMap::with_capacity(2);
     trailers.insert(GRPC_STATUS.clone(), HeaderValue::from(status.code() as i32));
     trailers.insert(GRPC_MESSAGE.clone(), status.encoded_message());
@@ -98,7 +96,7 @@ pub fn failure(status: &Status) -> HeaderMap {
 }
 
 /// Builds a gRPC response. Its status follows in the trailers of `body`.
-pub fn respond(body: Body) -> Response<Body> {
+pub(crate) fn respond(body: Body) -> Response<Body> {
     let mut response = Response::new(body);
     response
         .headers_mut()
@@ -107,7 +105,7 @@ pub fn respond(body: Body) -> Response<Body> {
 }
 
 /// Builds a gRPC response from a stream of chunks.
-pub fn streaming_response<S>(chunks: S, call: CallMetrics<MethodMetrics>) -> Response<Body>
+pub(crate) fn streaming_response<S>(chunks: S, call: CallMetrics<MethodMetrics>) -> Response<Body>
 where
     S: Stream<Item = Result<Bytes, Status>> + Send + Unpin + 'static,
 {
@@ -123,13 +121,13 @@ pub fn error_response(status: &Status) -> Response<Body> {
     response
 }
 
-/// Encodes a message with its prefix in a single allocation. Use [`try_frame`] for messages of unbounded size.
+/// Encodes a message with its prefix in a single allocation. Use `try_frame` for messages of unbounded size.
 pub fn frame(message: &impl Message) -> Bytes {
     framed(message, message.encoded_len())
 }
 
 /// Like [`frame`], but fails without allocating if the message exceeds [`MAX_MESSAGE_BYTES`].
-pub fn try_frame(message: &impl Message) -> Result<Bytes, Status> {
+pub(crate) fn try_frame(message: &impl Message) -> Result<Bytes, Status> {
     let length = message.encoded_len();
     check_length(length)?;
     Ok(framed(message, length))
@@ -145,16 +143,19 @@ fn framed(message: &impl Message, length: usize) -> Bytes {
 }
 
 /// Fails if `length` exceeds [`MAX_MESSAGE_BYTES`].
-pub fn check_length(length: usize) -> Result<(), Status> {
+pub(crate) fn check_length(length: usize) -> Result<(), Status> {
     if length > MAX_MESSAGE_BYTES {
-        return Err(status::response_message_too_large(length, MAX_MESSAGE_BYTES));
+        return Err(status::response_message_too_large(
+            length,
+            MAX_MESSAGE_BYTES,
+        ));
     }
     Ok(())
 }
 
 /// Writes the prefix of an uncompressed message. The length saturates at `u32::MAX`, which every client rejects, so the
 /// call fails but the node keeps running. [`check_length`] catches this earlier, with a better error.
-pub fn put_prefix(buffer: &mut BytesMut, length: usize) {
+pub(crate) fn put_prefix(buffer: &mut BytesMut, length: usize) {
     buffer.put_u8(0);
     buffer.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
 }
@@ -220,17 +221,17 @@ async fn next_data(body: &mut impl InboundBody) -> Result<Option<Bytes>, Status>
 
 /// The fields of a `RangeResponse` other than `kvs`.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct RangeSummary {
+pub(crate) struct RangeSummary {
     /// `None` in all but the last message of a stream.
-    pub header: Option<ResponseHeader>,
+    pub(crate) header: Option<ResponseHeader>,
     /// Whether the limit truncated the result.
-    pub more: bool,
+    pub(crate) more: bool,
     /// The number of keys in the range.
-    pub count: i64,
+    pub(crate) count: i64,
 }
 
 /// Encodes a `RangeResponse` from pre-encoded records. If `wrapped`, it is nested in a `RangeStreamResponse`.
-pub fn range_response(
+pub(crate) fn range_response(
     summary: &RangeSummary,
     records: Vec<Record>,
     wrapped: bool,
@@ -244,7 +245,7 @@ pub fn range_response(
 }
 
 /// Encodes one gRPC message with a `RangeResponse`, chunk by chunk.
-pub struct RangeEncoder {
+pub(crate) struct RangeEncoder {
     /// Prefix and header; empty once written.
     head: BytesMut,
     records: std::vec::IntoIter<Record>,
@@ -263,16 +264,20 @@ struct Tail {
 
 /// The field keys (number and wire type) of `RangeResponse` and `RangeStreamResponse`.
 mod tag {
-    pub(super) const HEADER: u8 = 0x0a;
-    pub(super) const KVS: u8 = 0x12;
-    pub(super) const MORE: u8 = 0x18;
-    pub(super) const COUNT: u8 = 0x20;
-    pub(super) const RANGE_RESPONSE: u8 = 0x0a;
+    pub(crate) const HEADER: u8 = 0x0a;
+    pub(crate) const KVS: u8 = 0x12;
+    pub(crate) const MORE: u8 = 0x18;
+    pub(crate) const COUNT: u8 = 0x20;
+    pub(crate) const RANGE_RESPONSE: u8 = 0x0a;
 }
 
 impl RangeEncoder {
     /// Creates an encoder, reading only the length of each record. Fails if the message exceeds [`MAX_MESSAGE_BYTES`].
-    pub fn new(summary: &RangeSummary, records: Vec<Record>, wrapped: bool) -> Result<Self, Status> {
+    pub(crate) fn new(
+        summary: &RangeSummary,
+        records: Vec<Record>,
+        wrapped: bool,
+    ) -> Result<Self, Status> {
         let lens = records.iter().map(|record| record.encoded().len());
         let mut encoder = Self::with_lengths(summary, lens, wrapped)?;
         encoder.feed(records);
@@ -280,7 +285,7 @@ impl RangeEncoder {
     }
 
     /// Creates an encoder for records of the given lengths, to be supplied later with [`RangeEncoder::feed`].
-    pub fn with_lengths(
+    pub(crate) fn with_lengths(
         summary: &RangeSummary,
         lens: impl Iterator<Item = usize>,
         wrapped: bool,
@@ -320,17 +325,17 @@ impl RangeEncoder {
     }
 
     /// Supplies the next records. The previous ones must have been written.
-    pub fn feed(&mut self, records: Vec<Record>) {
+    pub(crate) fn feed(&mut self, records: Vec<Record>) {
         self.records = records.into_iter();
     }
 
     /// Returns whether more records must be supplied before the next chunk.
-    pub fn needs_records(&self) -> bool {
+    pub(crate) fn needs_records(&self) -> bool {
         self.records.len() == 0 && self.remaining > self.head.len() + self.tail.length()
     }
 
     /// Encodes the whole message into one buffer.
-    pub fn encode_all(mut self) -> Bytes {
+    pub(crate) fn encode_all(mut self) -> Bytes {
         let mut buffer = BytesMut::with_capacity(self.remaining);
         buffer.put_slice(&self.head);
         for record in self.records.by_ref() {
@@ -639,7 +644,8 @@ mod tests {
         // Clone a single record, so that the test needs almost no memory.
         let record = records(1, &vec![7; 1 << 20]).remove(0);
         let error_code = |count| {
-            let encoder = RangeEncoder::new(&RangeSummary::default(), vec![record.clone(); count], true);
+            let encoder =
+                RangeEncoder::new(&RangeSummary::default(), vec![record.clone(); count], true);
             encoder.err().map(|status| status.code())
         };
         assert_eq!(error_code(2047), None);
@@ -706,8 +712,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_streaming_body_ends_with_its_status_and_records_it() {
-        let method =
-            &crate::grpc::metrics::methods(&Metrics::new().registrar(), false)[Rpc::Snapshot as usize];
+        let method = &crate::grpc::metrics::methods(&Metrics::new().registrar(), false)
+            [Rpc::Snapshot as usize];
         for (end, trailers, succeeded) in [
             (Some(Err(status::CANCELED)), failure(&status::CANCELED), 0),
             (None, success(), 1),

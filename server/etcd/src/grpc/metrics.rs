@@ -117,7 +117,11 @@ impl MethodMetrics {
 pub fn methods(registrar: &Registered<'_>, has_extensive_metrics: bool) -> Vec<MethodMetrics> {
     let labels = ["grpc_type", "grpc_service", "grpc_method"];
     let with_code = ["grpc_type", "grpc_service", "grpc_method", "grpc_code"];
-    let started = registrar.counters("grpc_server_started_total", "Total number of RPCs started on the server.", &labels);
+    let started = registrar.counters(
+        "grpc_server_started_total",
+        "Total number of RPCs started on the server.",
+        &labels,
+    );
     let handled = registrar.counters(
         "grpc_server_handled_total",
         "Total number of RPCs completed on the server, by code.",
@@ -158,7 +162,7 @@ pub fn methods(registrar: &Registered<'_>, has_extensive_metrics: bool) -> Vec<M
             messages_sent: sent.with_label_values(&[kind, service, name]),
             bytes_received: bytes_received.clone(),
             bytes_sent: bytes_sent.clone(),
-            handled: Arc::registrar(
+            handled: Arc::new(
                 CODES.map(|code| handled.with_label_values(&[kind, service, name, code])),
             ),
             handling: handling

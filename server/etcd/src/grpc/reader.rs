@@ -7,12 +7,11 @@ use bytes::{Buf, BytesMut};
 use prost::Message;
 
 use super::codec::{InboundBody, PREFIX_LEN};
-use super::status;
-use super::status::Status;
 use super::metrics::MethodMetrics;
+use super::{Status, status};
 
 /// Reads messages from a request body until the client closes its side of the stream.
-pub(super) struct MessageReader<B> {
+pub(crate) struct MessageReader<B> {
     /// `None` once the client has closed its side of the stream.
     inbound: Option<B>,
     buffer: BytesMut,
@@ -25,7 +24,7 @@ where
     B: InboundBody,
 {
     /// Creates a reader for messages of at most `limit` bytes.
-    pub(super) fn new(inbound: B, limit: usize, method: MethodMetrics) -> Self {
+    pub(crate) fn new(inbound: B, limit: usize, method: MethodMetrics) -> Self {
         Self {
             inbound: Some(inbound),
             buffer: BytesMut::new(),
@@ -35,7 +34,7 @@ where
     }
 
     /// Polls for the next message. Returns `None` at the end of the stream.
-    pub(super) fn poll_next<M: Message + Default>(
+    pub(crate) fn poll_next<M: Message + Default>(
         &mut self,
         context: &mut Context<'_>,
     ) -> Poll<Result<Option<M>, Status>> {
@@ -67,7 +66,8 @@ where
 
     /// Decodes the next message if it has arrived completely.
     fn take<M: Message + Default>(&mut self) -> Result<Option<M>, Status> {
-        let Some(&[is_compressed, ref length @ ..]) = self.buffer.first_chunk::<PREFIX_LEN>() else {
+        let Some(&[is_compressed, ref length @ ..]) = self.buffer.first_chunk::<PREFIX_LEN>()
+        else {
             return Ok(None);
         };
         if is_compressed != 0 {

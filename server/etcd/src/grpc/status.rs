@@ -55,7 +55,7 @@ impl Status {
     }
 
     /// Returns the value of the `grpc-message` header, in which `%` and non-printable bytes are percent-encoded.
-    pub fn encoded_message(&self) -> HeaderValue {
+    pub(crate) fn encoded_message(&self) -> HeaderValue {
         let is_plain = |byte: u8| (b' '..=b'~').contains(&byte) && byte != b'%';
         let encoded = if self.message.bytes().all(is_plain) {
             match &self.message {
@@ -80,231 +80,245 @@ impl Status {
 }
 
 /// A key is required and was empty.
-pub const EMPTY_KEY: Status =
+pub(crate) const EMPTY_KEY: Status =
     Status::from_static(Code::InvalidArgument, "etcdserver: key is not provided");
 /// `ignore_value` or `ignore_lease` without a key; also an empty operation in a transaction.
-pub const KEY_NOT_FOUND: Status = Status::from_static(Code::InvalidArgument, "etcdserver: key not found");
+pub(crate) const KEY_NOT_FOUND: Status =
+    Status::from_static(Code::InvalidArgument, "etcdserver: key not found");
 /// `ignore_value` with a value.
-pub const VALUE_PROVIDED: Status =
+pub(crate) const VALUE_PROVIDED: Status =
     Status::from_static(Code::InvalidArgument, "etcdserver: value is provided");
 /// `ignore_lease` with a lease.
-pub const LEASE_PROVIDED: Status =
+pub(crate) const LEASE_PROVIDED: Status =
     Status::from_static(Code::InvalidArgument, "etcdserver: lease is provided");
 /// A write to the keys of the Kubernetes API. etcd has no such error.
-pub const REGISTRY_WRITE_DENIED: Status = Status::from_static(
+pub(crate) const REGISTRY_WRITE_DENIED: Status = Status::from_static(
     Code::PermissionDenied,
     "etcdserver: permission denied: keys under /registry/ belong to the Kubernetes API here; write them through it \
      (kubectl), or start holdfast with --guard-registry=false",
 );
 /// An anonymous client reads keys of the Kubernetes API, or calls a maintenance RPC. etcd has no such error.
-pub const REGISTRY_READ_DENIED: Status = Status::from_static(Code::PermissionDenied, REGISTRY_READ_DENIED_MESSAGE);
+pub(crate) const REGISTRY_READ_DENIED: Status =
+    Status::from_static(Code::PermissionDenied, REGISTRY_READ_DENIED_MESSAGE);
 const REGISTRY_READ_DENIED_MESSAGE: &str = "etcdserver: permission denied: this store holds Kubernetes objects under /registry/, with every Secret. Authenticate as a user or with a client certificate, such as the node's own: etcdctl --endpoints https://.. --cacert <data-dir>/pki/ca.crt --cert \
      <data-dir>/pki/admin.crt --key <data-dir>/pki/admin.key. A range with /registry/holdfast/signing-key needs an administrator. Or start holdfast with \
      --guard-registry=false";
 /// A client that is not an administrator could obtain the token signing key. etcd has no such error.
-pub const ADMIN_REQUIRED: Status = Status::from_static(
+pub(crate) const ADMIN_REQUIRED: Status = Status::from_static(
     Code::PermissionDenied,
     "etcdserver: permission denied: this could reveal /registry/holdfast/signing-key, which signs Kubernetes tokens. Use a \
      user with the role root, or a certificate with CN=root or O=system:masters",
 );
 /// A member is added to a node that no other member could reach. etcd has no such error.
-pub const NO_PEER_PORT: Status = Status::from_static(
+pub(crate) const NO_PEER_PORT: Status = Status::from_static(
     Code::FailedPrecondition,
     "etcdserver: this member has no peer port, so a new member could not reach it; restart it with --listen-peer-urls, and \
      with --listen-api-urls if it should continue to serve the Kubernetes API",
 );
 /// A request for a lease of the Kubernetes API. etcd has no such error.
-pub const REGISTRY_LEASE_DENIED: Status = Status::from_static(
+pub(crate) const REGISTRY_LEASE_DENIED: Status = Status::from_static(
     Code::PermissionDenied,
     "etcdserver: permission denied: leases with negative ids belong to the Kubernetes API here, whose events expire with them; use another id, or start holdfast with --guard-registry=false",
 );
 /// More operations than `--max-txn-ops`.
-pub const TOO_MANY_OPS: Status = Status::from_static(
+pub(crate) const TOO_MANY_OPS: Status = Status::from_static(
     Code::InvalidArgument,
     "etcdserver: too many operations in txn request",
 );
 /// One branch of a transaction writes a key twice.
-pub const DUPLICATE_KEY: Status = Status::from_static(
+pub(crate) const DUPLICATE_KEY: Status = Status::from_static(
     Code::InvalidArgument,
     "etcdserver: duplicate key given in txn request",
 );
 /// The `client-api-version` metadata is not UTF-8.
-pub const INVALID_CLIENT_API_VERSION: Status = Status::from_static(
+pub(crate) const INVALID_CLIENT_API_VERSION: Status = Status::from_static(
     Code::InvalidArgument,
     "etcdserver: invalid client api version",
 );
 /// A sort order or target that does not exist.
-pub const INVALID_SORT_OPTION: Status =
+pub(crate) const INVALID_SORT_OPTION: Status =
     Status::from_static(Code::InvalidArgument, "etcdserver: invalid sort option");
 /// Larger than `--max-request-bytes`.
-pub const TOO_LARGE: Status =
+pub(crate) const TOO_LARGE: Status =
     Status::from_static(Code::InvalidArgument, "etcdserver: request is too large");
 /// The revision is compacted.
-pub const COMPACTED: Status = Status::from_static(
+pub(crate) const COMPACTED: Status = Status::from_static(
     Code::OutOfRange,
     "etcdserver: mvcc: required revision has been compacted",
 );
 /// The revision does not exist yet.
-pub const FUTURE_REVISION: Status = Status::from_static(
+pub(crate) const FUTURE_REVISION: Status = Status::from_static(
     Code::OutOfRange,
     "etcdserver: mvcc: required revision is a future revision",
 );
 /// The storage quota is exhausted.
-pub const NO_SPACE: Status = Status::from_static(
+pub(crate) const NO_SPACE: Status = Status::from_static(
     Code::ResourceExhausted,
     "etcdserver: mvcc: database space exceeded",
 );
 /// The `CORRUPT` alarm is active.
-pub const CORRUPT: Status = Status::from_static(Code::DataLoss, "etcdserver: corrupt cluster");
+pub(crate) const CORRUPT: Status =
+    Status::from_static(Code::DataLoss, "etcdserver: corrupt cluster");
 /// The backlog of proposals is full.
-pub const TOO_MANY_REQUESTS: Status =
+pub(crate) const TOO_MANY_REQUESTS: Status =
     Status::from_static(Code::ResourceExhausted, "etcdserver: too many requests");
 /// The cluster's feature level does not support the request yet. etcd's message is just `not capable`.
-pub const NOT_CAPABLE: Status = Status::from_static(
+pub(crate) const NOT_CAPABLE: Status = Status::from_static(
     Code::FailedPrecondition,
     "etcdserver: not capable: some members run a version of Holdfast that does not support this request yet; upgrade them \
      first (holdfast status --cluster)",
 );
 /// The lease does not exist.
-pub const LEASE_NOT_FOUND: Status =
+pub(crate) const LEASE_NOT_FOUND: Status =
     Status::from_static(Code::NotFound, "etcdserver: requested lease not found");
 /// A lease with this ID already exists.
-pub const LEASE_EXISTS: Status =
+pub(crate) const LEASE_EXISTS: Status =
     Status::from_static(Code::FailedPrecondition, "etcdserver: lease already exists");
 /// The TTL exceeds the maximum.
-pub const LEASE_TTL_TOO_LARGE: Status =
+pub(crate) const LEASE_TTL_TOO_LARGE: Status =
     Status::from_static(Code::OutOfRange, "etcdserver: too large lease TTL");
 /// The lease of a client that is waiting for a lock has expired.
-pub const SESSION_EXPIRED: Status = Status::from_static(Code::Unknown, "mutex: session is expired");
+pub(crate) const SESSION_EXPIRED: Status =
+    Status::from_static(Code::Unknown, "mutex: session is expired");
 /// The lease of a candidate has expired. etcd does not check this.
-pub const ELECTION_SESSION_EXPIRED: Status =
+pub(crate) const ELECTION_SESSION_EXPIRED: Status =
     Status::from_static(Code::Unknown, "election: session expired");
 /// The request has no leader key.
-pub const MISSING_LEADER_KEY: Status =
+pub(crate) const MISSING_LEADER_KEY: Status =
     Status::from_static(Code::Unknown, "\"leader\" field must be provided");
 /// The caller is no longer the leader of the election.
-pub const ELECTION_NOT_LEADER: Status = Status::from_static(Code::Unknown, "election: not leader");
+pub(crate) const ELECTION_NOT_LEADER: Status =
+    Status::from_static(Code::Unknown, "election: not leader");
 /// There is no leader in this election.
-pub const ELECTION_NO_LEADER: Status = Status::from_static(Code::Unknown, "election: no leader");
+pub(crate) const ELECTION_NO_LEADER: Status =
+    Status::from_static(Code::Unknown, "election: no leader");
 /// A learner does not serve this RPC.
 pub const NOT_SUPPORTED_FOR_LEARNER: Status = Status::from_static(
     Code::FailedPrecondition,
     "etcdserver: rpc not supported for learner",
 );
 /// Only the leader can transfer leadership.
-pub const NOT_LEADER: Status = Status::from_static(Code::FailedPrecondition, "etcdserver: not leader");
+pub(crate) const NOT_LEADER: Status =
+    Status::from_static(Code::FailedPrecondition, "etcdserver: not leader");
 /// Leadership can only be transferred to a voter.
-pub const BAD_TRANSFEREE: Status = Status::from_static(
+pub(crate) const BAD_TRANSFEREE: Status = Status::from_static(
     Code::FailedPrecondition,
     "etcdserver: bad leader transferee",
 );
 /// The transferee did not become the leader in time.
-pub const LEADER_TRANSFER_TIMEOUT: Status = Status::from_static(
+pub(crate) const LEADER_TRANSFER_TIMEOUT: Status = Status::from_static(
     Code::Unknown,
     "etcdserver: request timed out, leader transfer took too long",
 );
 /// A member with this ID already exists.
-pub const MEMBER_EXISTS: Status = Status::from_static(
+pub(crate) const MEMBER_EXISTS: Status = Status::from_static(
     Code::FailedPrecondition,
     "etcdserver: member ID already exist",
 );
 /// A peer URL belongs to another member.
-pub const PEER_URL_EXISTS: Status = Status::from_static(
+pub(crate) const PEER_URL_EXISTS: Status = Status::from_static(
     Code::FailedPrecondition,
     "etcdserver: Peer URLs already exists",
 );
 /// No member has the id, or it was removed.
-pub const MEMBER_NOT_FOUND: Status = Status::from_static(Code::NotFound, "etcdserver: member not found");
+pub(crate) const MEMBER_NOT_FOUND: Status =
+    Status::from_static(Code::NotFound, "etcdserver: member not found");
 /// The member to promote is already a voter.
-pub const MEMBER_NOT_LEARNER: Status = Status::from_static(
+pub(crate) const MEMBER_NOT_LEARNER: Status = Status::from_static(
     Code::FailedPrecondition,
     "etcdserver: can only promote a learner member",
 );
 /// More learners than `--max-learners`.
-pub const TOO_MANY_LEARNERS: Status = Status::from_static(
+pub(crate) const TOO_MANY_LEARNERS: Status = Status::from_static(
     Code::FailedPrecondition,
     "etcdserver: too many learner members in cluster",
 );
 /// After the change, the started members would not form a quorum. etcd mistakenly sends `Unknown` here; its clients
 /// recognize the message and map it to this code.
-pub const NOT_ENOUGH_STARTED: Status = Status::from_static(
+pub(crate) const NOT_ENOUGH_STARTED: Status = Status::from_static(
     Code::FailedPrecondition,
     "etcdserver: re-configuration failed due to not enough started members",
 );
 /// The learner to promote lags behind the leader.
-pub const LEARNER_NOT_READY: Status = Status::from_static(
+pub(crate) const LEARNER_NOT_READY: Status = Status::from_static(
     Code::FailedPrecondition,
     "etcdserver: can only promote a learner member which is in sync with leader",
 );
 /// The peer URLs of a member are invalid.
-pub const BAD_MEMBER_URLS: Status = Status::from_static(
+pub(crate) const BAD_MEMBER_URLS: Status = Status::from_static(
     Code::InvalidArgument,
     "etcdserver: given member URLs are invalid",
 );
 /// Too few members have been connected for long enough to allow a membership change.
-pub const UNHEALTHY: Status = Status::from_static(Code::Unavailable, "etcdserver: unhealthy cluster");
+pub(crate) const UNHEALTHY: Status =
+    Status::from_static(Code::Unavailable, "etcdserver: unhealthy cluster");
 /// This member knows of no leader.
-pub const NO_LEADER: Status = Status::from_static(Code::Unavailable, "etcdserver: no leader");
+pub(crate) const NO_LEADER: Status =
+    Status::from_static(Code::Unavailable, "etcdserver: no leader");
 /// The leader changed during the request.
-pub const LEADER_CHANGED: Status = Status::from_static(Code::Unavailable, "etcdserver: leader changed");
+pub(crate) const LEADER_CHANGED: Status =
+    Status::from_static(Code::Unavailable, "etcdserver: leader changed");
 /// The node is shutting down.
-pub const STOPPED: Status = Status::from_static(Code::Unavailable, "etcdserver: server stopped");
+pub(crate) const STOPPED: Status =
+    Status::from_static(Code::Unavailable, "etcdserver: server stopped");
 /// The server's request timeout has expired.
-pub const TIMEOUT: Status = Status::from_static(Code::Unavailable, "etcdserver: request timed out");
+pub(crate) const TIMEOUT: Status =
+    Status::from_static(Code::Unavailable, "etcdserver: request timed out");
 /// The client's deadline has expired. The message has no prefix, because in etcd it comes from Go's `context`.
-pub const DEADLINE_EXCEEDED: Status =
+pub(crate) const DEADLINE_EXCEEDED: Status =
     Status::from_static(Code::DeadlineExceeded, "context deadline exceeded");
 /// The client canceled the call.
-pub const CANCELED: Status = Status::from_static(Code::Cancelled, "context canceled");
+pub(crate) const CANCELED: Status = Status::from_static(Code::Cancelled, "context canceled");
 /// A maintenance request has an unknown action.
-pub const UNKNOWN_METHOD: Status = Status::from_static(Code::Unknown, "etcdserver: unknown method");
+pub(crate) const UNKNOWN_METHOD: Status =
+    Status::from_static(Code::Unknown, "etcdserver: unknown method");
 /// The downgrade target is not a valid version.
-pub const BAD_DOWNGRADE_FORMAT: Status = Status::from_static(
+pub(crate) const BAD_DOWNGRADE_FORMAT: Status = Status::from_static(
     Code::InvalidArgument,
     "etcdserver: wrong downgrade target version format",
 );
 /// The cluster cannot be downgraded to this version.
-pub const BAD_DOWNGRADE_TARGET: Status = Status::from_static(
+pub(crate) const BAD_DOWNGRADE_TARGET: Status = Status::from_static(
     Code::InvalidArgument,
     "etcdserver: invalid downgrade target version",
 );
 /// `RangeStream` only supports key order.
-pub const STREAM_SORT: Status = Status::from_static(
+pub(crate) const STREAM_SORT: Status = Status::from_static(
     Code::Unimplemented,
     "RangeStream does not support custom sort orders",
 );
 /// `RangeStream` does not filter.
-pub const STREAM_FILTER: Status = Status::from_static(
+pub(crate) const STREAM_FILTER: Status = Status::from_static(
     Code::Unimplemented,
     "RangeStream does not support revision filters",
 );
 /// The health service only knows the empty service name.
-pub const UNKNOWN_SERVICE: Status = Status::from_static(Code::NotFound, "unknown service");
+pub(crate) const UNKNOWN_SERVICE: Status = Status::from_static(Code::NotFound, "unknown service");
 /// The request cannot be decoded as the method's input type.
-pub const MALFORMED: Status = Status::from_static(
+pub(crate) const MALFORMED: Status = Status::from_static(
     Code::Internal,
     "grpc: failed to unmarshal the received message",
 );
 /// The stream ended before a complete message was received.
-pub const NO_MESSAGE: Status = Status::from_static(
+pub(crate) const NO_MESSAGE: Status = Status::from_static(
     Code::Internal,
     "grpc: the request carries no complete message",
 );
 /// A unary request has more than one message.
-pub const MULTIPLE_MESSAGES: Status = Status::from_static(
+pub(crate) const MULTIPLE_MESSAGES: Status = Status::from_static(
     Code::Internal,
     "grpc: the request carries more than one message",
 );
 /// A compressed message.
-pub const COMPRESSED: Status =
+pub(crate) const COMPRESSED: Status =
     Status::from_static(Code::Unimplemented, "grpc: compression not supported");
 /// The keys and values that a transaction or a range delete must return exceed the response size limit.
-pub const RESPONSE_TOO_LARGE: Status = Status::from_static(
+pub(crate) const RESPONSE_TOO_LARGE: Status = Status::from_static(
     Code::ResourceExhausted,
     "holdfast: the response would exceed 256 MiB of keys and values; request less data at a time",
 );
 /// The transaction would keep every member busy for too long.
-pub fn txn_reads_too_many_keys(keys: u64, limit: u64) -> Status {
+pub(crate) fn txn_reads_too_many_keys(keys: u64, limit: u64) -> Status {
     Status::new(
         Code::InvalidArgument,
         format!(
@@ -314,22 +328,23 @@ pub fn txn_reads_too_many_keys(keys: u64, limit: u64) -> Status {
 }
 
 /// The client stopped reading a large response. Retrying is safe.
-pub const RESPONSE_IDLE_TIMEOUT: Status = Status::from_static(
+pub(crate) const RESPONSE_IDLE_TIMEOUT: Status = Status::from_static(
     Code::Unavailable,
     "holdfast: the client stopped reading this response, so the rest was dropped",
 );
 /// The store could not be read. The cause is in the node's log.
-pub const STORE_FAILURE: Status =
+pub(crate) const STORE_FAILURE: Status =
     Status::from_static(Code::Internal, "holdfast: the store could not be read");
 
 /// A gateway path that matches no RPC.
-pub const NO_ROUTE: Status = Status::from_static(Code::NotFound, "Not Found");
+pub(crate) const NO_ROUTE: Status = Status::from_static(Code::NotFound, "Not Found");
 /// A gateway request that is not a POST.
-pub const METHOD_NOT_ALLOWED: Status = Status::from_static(Code::Unimplemented, "Method Not Allowed");
+pub(crate) const METHOD_NOT_ALLOWED: Status =
+    Status::from_static(Code::Unimplemented, "Method Not Allowed");
 
 /// Replaces the code with `Unknown`. In etcd, the Lock and Election services are clients of the other services, and
 /// lose the code of the errors that they pass on.
-pub fn as_unknown(status: &Status) -> Status {
+pub(crate) fn as_unknown(status: &Status) -> Status {
     Status {
         code: Code::Unknown,
         message: status.message.clone(),
@@ -337,12 +352,12 @@ pub fn as_unknown(status: &Status) -> Status {
 }
 
 /// The JSON is malformed, or does not match the request type.
-pub fn invalid_json(error: &impl std::fmt::Display) -> Status {
+pub(crate) fn invalid_json(error: &impl std::fmt::Display) -> Status {
     Status::new(Code::InvalidArgument, format!("proto: {error}"))
 }
 
 /// An invalid `Grpc-Timeout` header.
-pub fn invalid_timeout(header: &str) -> Status {
+pub(crate) fn invalid_timeout(header: &str) -> Status {
     Status::new(
         Code::InvalidArgument,
         format!("invalid grpc-timeout: {header}"),
@@ -350,13 +365,13 @@ pub fn invalid_timeout(header: &str) -> Status {
 }
 
 /// Too many watch streams are open for another one.
-pub const TOO_MANY_STREAMS: Status = Status::from_static(
+pub(crate) const TOO_MANY_STREAMS: Status = Status::from_static(
     Code::ResourceExhausted,
     "holdfast: too many watch streams are open",
 );
 
 /// Returns the `cancel_reason` for a watcher that could not be created. Client libraries match these messages.
-pub const fn watch_rejected_reason(reason: Refused) -> &'static str {
+pub(crate) const fn watch_rejected_reason(reason: Refused) -> &'static str {
     match reason {
         Refused::Denied(denial) => watch_denied_reason(denial),
         Refused::Revision => "etcdserver: mvcc: required revision has been compacted",
@@ -369,7 +384,7 @@ pub const fn watch_rejected_reason(reason: Refused) -> &'static str {
 
 /// Returns the `cancel_reason` for a watcher that is not authorized. Unlike the other reasons, etcd sends a complete
 /// gRPC error in Go's format here.
-pub const fn watch_denied_reason(denial: AuthError) -> &'static str {
+pub(crate) const fn watch_denied_reason(denial: AuthError) -> &'static str {
     match denial {
         AuthError::InvalidToken => {
             "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token"
@@ -385,7 +400,7 @@ pub const fn watch_denied_reason(denial: AuthError) -> &'static str {
 }
 
 /// A request exceeds the receive limit. The message is grpc-go's.
-pub fn request_message_too_large(length: usize, limit: usize) -> Status {
+pub(crate) fn request_message_too_large(length: usize, limit: usize) -> Status {
     Status::new(
         Code::ResourceExhausted,
         format!("grpc: received message larger than max ({length} vs. {limit})"),
@@ -393,7 +408,7 @@ pub fn request_message_too_large(length: usize, limit: usize) -> Status {
 }
 
 /// A response exceeds the send limit. The message is grpc-go's.
-pub fn response_message_too_large(length: usize, limit: usize) -> Status {
+pub(crate) fn response_message_too_large(length: usize, limit: usize) -> Status {
     Status::new(
         Code::ResourceExhausted,
         format!("grpc: trying to send message larger than max ({length} vs. {limit})"),
@@ -401,12 +416,12 @@ pub fn response_message_too_large(length: usize, limit: usize) -> Status {
 }
 
 /// The database could not be rewritten, and is unchanged.
-pub fn defragment_failed(reason: &str) -> Status {
+pub(crate) fn defragment_failed(reason: &str) -> Status {
     Status::new(Code::Internal, defragment_message(reason))
 }
 
 /// There is not enough disk space to rewrite the database.
-pub fn defragment_no_space(reason: &str) -> Status {
+pub(crate) fn defragment_no_space(reason: &str) -> Status {
     Status::new(Code::ResourceExhausted, defragment_message(reason))
 }
 
@@ -415,7 +430,7 @@ fn defragment_message(reason: &str) -> String {
 }
 
 /// A snapshot could not be created or sent completely.
-pub fn snapshot_failed(reason: &str) -> Status {
+pub(crate) fn snapshot_failed(reason: &str) -> Status {
     Status::new(
         Code::ResourceExhausted,
         format!("holdfast: failed to create the snapshot: {reason}"),
@@ -423,7 +438,7 @@ pub fn snapshot_failed(reason: &str) -> Status {
 }
 
 /// Holdfast cannot be downgraded to an older etcd version.
-pub fn downgrade_unsupported(level: u32) -> Status {
+pub(crate) fn downgrade_unsupported(level: u32) -> Status {
     Status::new(
         Code::Unimplemented,
         format!(
@@ -433,21 +448,21 @@ pub fn downgrade_unsupported(level: u32) -> Status {
     )
 }
 /// A password exceeds bcrypt's maximum length.
-pub const PASSWORD_TOO_LONG: Status =
+pub(crate) const PASSWORD_TOO_LONG: Status =
     Status::from_static(Code::Unknown, "bcrypt: password length exceeds 72 bytes");
 /// A token cannot be generated.
-pub const RNG_FAILURE: Status = Status::from_static(
+pub(crate) const RNG_FAILURE: Status = Status::from_static(
     Code::Internal,
     "holdfast: failed to generate a random token",
 );
 /// This member has only the public key, so it cannot issue tokens.
-pub const VERIFY_ONLY_KEY: Status = Status::from_static(
+pub(crate) const VERIFY_ONLY_KEY: Status = Status::from_static(
     Code::Unknown,
     "auth: token signing attempted with verify-only key",
 );
 
 /// There is no such service, or no such method in it.
-pub fn unknown_method(path: &str) -> Status {
+pub(crate) fn unknown_method(path: &str) -> Status {
     let is_known = |service: &str| Rpc::ALL.iter().any(|rpc| rpc.names().0 == service);
     let message = match path.trim_start_matches('/').rsplit_once('/') {
         Some((service, method)) if is_known(service) => {
@@ -626,7 +641,10 @@ mod tests {
             ),
         ];
         for (status, message) in table {
-            assert_eq!((status.code(), status.message()), (Code::Unimplemented, message));
+            assert_eq!(
+                (status.code(), status.message()),
+                (Code::Unimplemented, message)
+            );
         }
     }
 
@@ -736,7 +754,11 @@ mod tests {
         for (error, code, message) in table {
             let status = Status::from(error);
             assert_eq!((status.code() as i32, status.message()), (code, message));
-            assert_eq!(status.encoded_message(), message, "etcd's messages need no encoding");
+            assert_eq!(
+                status.encoded_message(),
+                message,
+                "etcd's messages need no encoding"
+            );
         }
     }
 

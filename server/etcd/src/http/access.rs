@@ -65,11 +65,17 @@ impl AccessController {
     }
 
     /// Adds CORS headers to `response` if the request's origin is allowed.
-    pub(super) fn add_cors_headers<B>(&self, request_headers: &HeaderMap, response: &mut Response<B>) {
+    pub(super) fn add_cors_headers<B>(
+        &self,
+        request_headers: &HeaderMap,
+        response: &mut Response<B>,
+    ) {
         let origin = match &self.origins {
             Allowed::All => HeaderValue::from_static("*"),
             only @ Allowed::Only(_) => match request_headers.get(ORIGIN) {
-                Some(origin) if origin.to_str().is_ok_and(|text| only.contains(text)) => origin.clone(),
+                Some(origin) if origin.to_str().is_ok_and(|text| only.contains(text)) => {
+                    origin.clone()
+                }
                 _ => return,
             },
         };
@@ -142,13 +148,17 @@ mod tests {
             let mut request_headers = HeaderMap::new();
             request_headers.insert(ORIGIN, HeaderValue::from_static(origin));
             let mut response = Response::new(());
-            AccessController::new(&list(origins), &[]).add_cors_headers(&request_headers, &mut response);
+            AccessController::new(&list(origins), &[])
+                .add_cors_headers(&request_headers, &mut response);
             let allow_origin = response.headers().get(ACCESS_CONTROL_ALLOW_ORIGIN);
             allow_origin.map(|value| value.to_str().unwrap().to_owned())
         };
         assert_eq!(allow_origin(&["*"], "http://a").as_deref(), Some("*"));
         assert_eq!(allow_origin(&[], "http://a"), None);
-        assert_eq!(allow_origin(&["http://a"], "http://a").as_deref(), Some("http://a"));
+        assert_eq!(
+            allow_origin(&["http://a"], "http://a").as_deref(),
+            Some("http://a")
+        );
         assert_eq!(allow_origin(&["http://a"], "http://b"), None);
     }
 }

@@ -6,11 +6,8 @@ mod health;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ::http::header::{ALLOW, CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS};
-use ::http::{Method, Request, Response, StatusCode};
 pub use access::AccessController;
 use bytes::Bytes;
-use crate::gateway::Gateway;
 use health::{Check, HealthState};
 use holdfast_net::body::Body;
 use holdfast_net::listener::{Arriving, Peer, Serve};
@@ -20,10 +17,13 @@ use holdfast_store::metrics::Metrics;
 use holdfast_store::raft::node::{Call, Node};
 use holdfast_store::types::CallError;
 use holdfast_store::version::{ETCD_CLUSTER_VERSION, ETCD_VERSION, HOLDFAST_VERSION};
+use http::header::{ALLOW, CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS};
+use http::{Method, Request, Response, StatusCode};
 use http_body_util::Full;
 
-use crate::service::Service;
+use crate::gateway::Gateway;
 use crate::grpc::Status;
+use crate::service::Service;
 
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
@@ -36,10 +36,7 @@ pub struct Endpoints {
 }
 
 /// The service for `--listen-metrics-urls`: metrics and health only.
-pub struct Monitoring(pub Arc<Endpoints>);
-
-/// The service for listeners that serve HTTP alone.
-pub struct HttpOnly(pub Arc<Service>);
+pub struct MetricsRouter(pub Arc<Endpoints>);
 
 /// Handles all non-gRPC requests on a client port.
 pub struct HttpHandler {
@@ -48,7 +45,7 @@ pub struct HttpHandler {
     access: AccessController,
 }
 
-impl Serve for Monitoring {
+impl Serve for MetricsRouter {
     async fn respond(&self, _: &Peer, request: Request<Arriving>) -> Response<Body> {
         let path = request.uri().path();
         let is_served = path == "/metrics" || Probe::from_path(path).is_some();
@@ -57,12 +54,6 @@ impl Serve for Monitoring {
         } else {
             not_found()
         })
-    }
-}
-
-impl Serve for HttpOnly {
-    async fn respond(&self, peer: &Peer, request: Request<Arriving>) -> Response<Body> {
-        self.0.http(peer, request).await
     }
 }
 
@@ -107,7 +98,8 @@ impl HttpHandler {
         } else {
             boxed(self.endpoints.respond(request).await)
         };
-        self.access.add_cors_headers(&request_headers, &mut response);
+        self.access
+            .add_cors_headers(&request_headers, &mut response);
         response
     }
 }
@@ -152,7 +144,7 @@ impl Endpoints {
     }
 
     /// Handles a request. No endpoint reads the request body.
-    pub async fn respond(&self, request: Request<Arriving>) -> Response<Full<Bytes>> {
+    async fn respond(&self, request: Request<Arriving>) -> Response<Full<Bytes>> {
         let uri = request.uri();
         self.route(
             request.method(),

@@ -13,11 +13,9 @@ use holdfast_state::SelectedKeys;
 use holdfast_store::raft::node::Node;
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::grpc::codec::RangeEncoder;
-use crate::grpc::codec::ResponseStream;
-use crate::grpc::codec::RangeSummary;
-use crate::grpc::status::Status;
-use super::store_failure;
+use crate::grpc::Status;
+use crate::grpc::codec::{RangeEncoder, RangeSummary, ResponseStream};
+use crate::service::store_failure;
 
 /// The unsent part of a response.
 pub(super) struct LargeRange {

@@ -1,7 +1,7 @@
 //! The KV service: validates requests, executes them on the node, and encodes the responses.
 
-pub(crate) mod range_stream;
-pub(crate) mod large_range;
+mod large_range;
+mod range_stream;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,36 +11,28 @@ use holdfast_net::body::Body;
 use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::range_request::SortTarget;
 use holdfast_proto::etcd::etcdserverpb::{
-    CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, ResponseHeader, TxnRequest,
-    TxnResponse,
+    CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest, TxnResponse,
 };
 use holdfast_state::auth::Access;
 use holdfast_state::mvcc::range::Selection;
 use holdfast_state::{CommandResponse, SelectedKeys, View};
-use holdfast_store::raft::node::Node;
 use holdfast_store::types::CallError;
 use holdfast_store::validation;
+use large_range::LargeRange;
 use prost::Message;
+use range_stream::RangeStream;
 use tokio::sync::OwnedSemaphorePermit;
 
-use large_range::LargeRange;
-use crate::grpc::codec::RangeSummary;
-use crate::grpc::status;
-use crate::grpc::status::Status;
-use range_stream::RangeStream;
 use crate::grpc::backpressure::IdleTimeout;
-use crate::service::Context;
-use crate::service::Reply;
-use crate::grpc::Rpc;
-use crate::service::Service;
-use crate::service::RequestSummary;
-use crate::grpc::codec;
-
-/// The maximum cost of a read on a shard, in the units of [`holdfast_state::Reader::range_within`]: a few milliseconds.
-pub(super) const MAX_INLINE_READ_COST: u64 = 10_000;
+use crate::grpc::codec::RangeSummary;
+use crate::grpc::{Rpc, Status, codec, status};
+use crate::service::{
+    Context, MAX_INLINE_READ_COST, Reply, RequestSummary, Service, fill_header, store_failure,
+    unexpected_response,
+};
 
 /// Handles `Range`.
-pub(super) async fn range(
+pub(crate) async fn range(
     service: &Service,
     context: &Context,
     request: RangeRequest,
@@ -76,14 +68,22 @@ async fn range_as_one_message(
         more: response.more,
         count: response.count,
     };
-    let reply = Reply::Message(codec::range_response(&summary, response.records, is_stream)?);
-    context.log_if_slow(service, "Range", Some(read_start), reply.encoded_len(), || {
-        RequestSummary {
+    let reply = Reply::Message(codec::range_response(
+        &summary,
+        response.records,
+        is_stream,
+    )?);
+    context.log_if_slow(
+        service,
+        "Range",
+        Some(read_start),
+        reply.encoded_len(),
+        || RequestSummary {
             key: &request.key,
             range_end: &request.range_end,
             count: response.count,
-        }
-    });
+        },
+    );
     Ok(reply)
 }
 
@@ -115,12 +115,14 @@ async fn large_range(
         Rpc::Range
     };
     service.method_metrics(rpc).sent(sent);
-    context.log_if_slow(service, "Range", Some(read_start), sent, || RequestSummary {
-        key: &request.key,
-        range_end: &request.range_end,
-        count: totals.count,
+    context.log_if_slow(service, "Range", Some(read_start), sent, || {
+        RequestSummary {
+            key: &request.key,
+            range_end: &request.range_end,
+            count: totals.count,
+        }
     });
-    let timeout = service.options.unread_timeout;
+    let timeout = service.options.response_idle_timeout;
     let memory = Some(service.range_memory.clone());
     let chunks = IdleTimeout::new(range.into_stream(), timeout, memory, context.peer);
     Ok(Reply::Stream(Box::pin(chunks)))
@@ -145,12 +147,15 @@ async fn select_keys(
         && reader.retained_view(view, request.revision).is_none();
     let mut kib = memory_kib(live * if is_stored { 128 } else { 16 });
     loop {
-        let mut memory = service.range_memory.acquire(kib, context.remaining()).await?;
+        let mut memory = service
+            .range_memory
+            .acquire(kib, context.remaining())
+            .await?;
         let (reader, from, owned_request) = (reader.clone(), view.clone(), request.clone());
         let selected = service
             .large_reads
-            .run(Some(context.remaining()), move |wanted| {
-                reader.select_keys(&from, &owned_request, &|| wanted.holds())
+            .run(Some(context.remaining()), move |interest| {
+                reader.select_keys(&from, &owned_request, &|| interest.holds())
             })
             .await?
             .map_err(|error| store_failure(&service.node, &error))?
@@ -179,7 +184,7 @@ fn memory_kib(bytes: usize) -> u32 {
 }
 
 /// Handles `RangeStream`.
-pub(super) async fn range_stream(
+pub(crate) async fn range_stream(
     service: &Service,
     context: &Context,
     request: RangeRequest,
@@ -193,16 +198,16 @@ pub(super) async fn range_stream(
     let view = read_view(service, context, access, request.serializable).await?;
     let stream = RangeStream::start(service, context, view, request).await?;
     // A fully read stream holds no shared resources, so it needs no idle timeout.
-    if stream.is_read() {
+    if stream.is_fully_read() {
         return Ok(Reply::Stream(stream.into_stream()));
     }
-    let timeout = service.options.unread_timeout;
+    let timeout = service.options.response_idle_timeout;
     let chunks = IdleTimeout::new(stream.into_stream(), timeout, None, context.peer);
     Ok(Reply::Stream(Box::pin(chunks)))
 }
 
 /// Handles `Put`.
-pub(super) async fn put(
+pub(crate) async fn put(
     service: &Service,
     context: &Context,
     request: PutRequest,
@@ -220,16 +225,18 @@ pub(super) async fn put(
     };
     fill_header(service, &mut response.header);
     let reply = checked_reply(&response)?;
-    context.log_if_slow(service, "Put", None, reply.encoded_len(), || RequestSummary {
-        key: &key,
-        range_end: &[],
-        count: 1,
+    context.log_if_slow(service, "Put", None, reply.encoded_len(), || {
+        RequestSummary {
+            key: &key,
+            range_end: &[],
+            count: 1,
+        }
     });
     Ok(reply)
 }
 
 /// Handles `DeleteRange`.
-pub(super) async fn delete_range(
+pub(crate) async fn delete_range(
     service: &Service,
     context: &Context,
     request: DeleteRangeRequest,
@@ -247,16 +254,18 @@ pub(super) async fn delete_range(
     };
     fill_header(service, &mut response.header);
     let reply = checked_reply(&response)?;
-    context.log_if_slow(service, "DeleteRange", None, reply.encoded_len(), || RequestSummary {
-        key: &key,
-        range_end: &range_end,
-        count: response.deleted,
+    context.log_if_slow(service, "DeleteRange", None, reply.encoded_len(), || {
+        RequestSummary {
+            key: &key,
+            range_end: &range_end,
+            count: response.deleted,
+        }
     });
     Ok(reply)
 }
 
 /// Handles `Txn`.
-pub(super) async fn txn(
+pub(crate) async fn txn(
     service: &Service,
     context: &Context,
     request: TxnRequest,
@@ -268,7 +277,10 @@ pub(super) async fn txn(
         // The error reveals the number of keys, so authorize first.
         let access = Access::Txn(&request);
         service.node.permit(&context.call, access).await?;
-        return Err(status::txn_reads_too_many_keys(scanned_keys, validation::MAX_TXN_KEYS));
+        return Err(status::txn_reads_too_many_keys(
+            scanned_keys,
+            validation::MAX_TXN_KEYS,
+        ));
     }
     let key = first_key(&request);
     let operations = request.success.len().max(request.failure.len());
@@ -302,10 +314,12 @@ pub(super) async fn txn(
     };
     fill_header(service, &mut response.header);
     let reply = checked_reply(&response)?;
-    context.log_if_slow(service, "Txn", read_start, reply.encoded_len(), || RequestSummary {
-        key: &key,
-        range_end: &[],
-        count: i64::try_from(operations).unwrap_or(i64::MAX),
+    context.log_if_slow(service, "Txn", read_start, reply.encoded_len(), || {
+        RequestSummary {
+            key: &key,
+            range_end: &[],
+            count: i64::try_from(operations).unwrap_or(i64::MAX),
+        }
     });
     Ok(reply)
 }
@@ -320,8 +334,8 @@ async fn large_txn(
     let reader = service.node.reader().clone();
     service
         .large_reads
-        .run(Some(context.remaining()), move |wanted| {
-            reader.txn_within(&view, &request, u64::MAX, &|| wanted.holds())
+        .run(Some(context.remaining()), move |interest| {
+            reader.txn_within(&view, &request, u64::MAX, &|| interest.holds())
         })
         .await?
         .map_err(|error| store_failure(&service.node, &error))?
@@ -331,7 +345,7 @@ async fn large_txn(
 
 /// Handles `Compact`. With `physical`, it responds only after the compacted revisions are removed from this member's
 /// disk, and only the client's deadline limits that wait.
-pub(super) async fn compact(
+pub(crate) async fn compact(
     service: &Service,
     context: &Context,
     request: CompactionRequest,
@@ -353,10 +367,12 @@ pub(super) async fn compact(
         })?;
     }
     let reply = Reply::unary(&response);
-    context.log_if_slow(service, "Compact", None, reply.encoded_len(), || RequestSummary {
-        key: &[],
-        range_end: &[],
-        count: 0,
+    context.log_if_slow(service, "Compact", None, reply.encoded_len(), || {
+        RequestSummary {
+            key: &[],
+            range_end: &[],
+            count: 0,
+        }
     });
     Ok(reply)
 }
@@ -399,12 +415,6 @@ fn check_size(service: &Service, context: &Context) -> Result<(), Status> {
     .map_err(Status::from)
 }
 
-/// Fills in a response header, in which the state machine has set only the revision.
-pub(super) fn fill_header(service: &Service, header: &mut Option<ResponseHeader>) {
-    let revision = header.as_ref().map_or(0, |header| header.revision);
-    *header = Some(service.node.header(revision));
-}
-
 /// Returns the key that identifies a transaction in the slow request log.
 fn first_key(request: &TxnRequest) -> Bytes {
     use holdfast_proto::etcd::etcdserverpb::request_op::Request;
@@ -417,19 +427,4 @@ fn first_key(request: &TxnRequest) -> Bytes {
         Some(Request::RequestDeleteRange(request)) => request.key.clone(),
         Some(Request::RequestTxn(_)) | None => Bytes::new(),
     }
-}
-
-/// Stops the node because its store cannot be read, and returns the status for the client.
-pub(super) fn store_failure(node: &Node, error: &holdfast_state::StoreError) -> Status {
-    node.stop_for(format!(
-        "the store cannot be read: {}",
-        holdfast_store::types::error_chain(error)
-    ));
-    status::STORE_FAILURE
-}
-
-/// Reports a response that does not match its command, which is a bug in the state machine.
-pub(super) fn unexpected_response() -> Status {
-    tracing::error!("a command returned a response of the wrong type");
-    status::STORE_FAILURE
 }

@@ -13,17 +13,10 @@ use holdfast_proto::etcd::etcdserverpb::RangeRequest;
 use holdfast_state::{Reader, Record, RequestError, StoreError, View};
 use holdfast_store::raft::node::Node;
 
-use crate::grpc::codec::RangeEncoder;
-use crate::grpc::codec::ResponseStream;
-use crate::grpc::codec::RangeSummary;
-use crate::grpc::status;
-use crate::grpc::status::Status;
-use super::MAX_INLINE_READ_COST;
-use super::store_failure;
-use crate::service::Context;
-use crate::grpc::Rpc;
-use crate::service::Service;
+use crate::grpc::codec::{RangeEncoder, RangeSummary, ResponseStream};
 use crate::grpc::metrics::MethodMetrics;
+use crate::grpc::{Rpc, Status, status};
+use crate::service::{Context, MAX_INLINE_READ_COST, Service, store_failure};
 
 /// The maximum number of keys per page, which matters if the values are very small.
 const MAX_PAGE_KEYS: usize = 10_000;
@@ -59,12 +52,18 @@ impl RangeStream {
         let view = reader
             .retained_view(&view, request.revision)
             .unwrap_or(view);
-        let inline = Pages::new(&reader, view.clone(), request.clone(), MAX_INLINE_READ_COST, &|| true);
+        let inline = Pages::new(
+            &reader,
+            view.clone(),
+            request.clone(),
+            MAX_INLINE_READ_COST,
+            &|| true,
+        );
         let mut pages = match into_status(&node, inline)? {
             Some(pages) => pages,
             None => {
-                let count = move |wanted: &Wanted| {
-                    Pages::new(&reader, view, request, u64::MAX, &|| wanted.holds())
+                let count = move |interest: &Wanted| {
+                    Pages::new(&reader, view, request, u64::MAX, &|| interest.holds())
                 };
                 let counted = offload.run(Some(context.remaining()), count).await?;
                 into_status(&node, counted)?.ok_or(status::CANCELED)?
@@ -77,7 +76,10 @@ impl RangeStream {
         };
         // Many ranges fit in one page, so try to read it inline. If that is too expensive, it is offloaded like the
         // rest.
-        let first = into_status(&node, pages.read(node.reader(), MAX_INLINE_READ_COST, &|| true))?;
+        let first = into_status(
+            &node,
+            pages.read(node.reader(), MAX_INLINE_READ_COST, &|| true),
+        )?;
         let mut stream = Self {
             node,
             method: service.method_metrics(Rpc::RangeStream).clone(),
@@ -113,8 +115,8 @@ impl RangeStream {
                 return Ok(None);
             };
             let reader = self.node.reader().clone();
-            let read = self.offload.run(None, move |wanted| {
-                let records = pages.read(&reader, u64::MAX, &|| wanted.holds());
+            let read = self.offload.run(None, move |interest| {
+                let records = pages.read(&reader, u64::MAX, &|| interest.holds());
                 (pages, records)
             });
             let (pages, records) = read.await?;
@@ -213,10 +215,11 @@ impl Pages {
         }
         self.request.limit = i64::try_from(self.remaining.min(MAX_PAGE_KEYS)).unwrap_or(i64::MAX);
         let (view, pin, request) = (&self.view, self.pin.as_ref(), &self.request);
-        let records = match reader.page(view, pin, request, PAGE_BYTES, max_cost, should_continue)? {
-            Ok(Some(records)) => records,
-            other => return Ok(other),
-        };
+        let records =
+            match reader.page(view, pin, request, PAGE_BYTES, max_cost, should_continue)? {
+                Ok(Some(records)) => records,
+                other => return Ok(other),
+            };
         let Some(last) = records.last() else {
             // More keys were counted, so a compaction has removed them since.
             return Ok(Err(RequestError::Compacted {

@@ -4,16 +4,11 @@ use holdfast_proto::etcd::etcdserverpb::{
     HashKvRequest, HashKvResponse, HashRequest, HashResponse,
 };
 
-use crate::grpc::status;
-use crate::grpc::status::Status;
-use crate::kv::store_failure;
-use crate::service::Context;
-use crate::service::Reply;
-use crate::service::Service;
-use crate::service::RequestSummary;
+use crate::grpc::{Status, status};
+use crate::service::{Context, Reply, RequestSummary, Service, store_failure};
 
 /// Handles `HashKV`. The hash equals the one that etcd computes for the same data.
-pub(super) async fn hash_kv(
+pub(crate) async fn hash_kv(
     service: &Service,
     context: &Context,
     request: HashKvRequest,
@@ -23,8 +18,8 @@ pub(super) async fn hash_kv(
     let revision = view.revision;
     let hashed = service
         .hashes
-        .run(context.client_remaining(), move |wanted| {
-            reader.hash_kv(&view, request.revision, &|| wanted.holds())
+        .run(context.client_remaining(), move |interest| {
+            reader.hash_kv(&view, request.revision, &|| interest.holds())
         })
         .await?;
     let hash = hashed
@@ -43,7 +38,7 @@ pub(super) async fn hash_kv(
 }
 
 /// Handles `Hash`. The hash covers all replicated state, and is not comparable with etcd's.
-pub(super) async fn hash(
+pub(crate) async fn hash(
     service: &Service,
     context: &Context,
     _request: HashRequest,
@@ -53,8 +48,8 @@ pub(super) async fn hash(
     let revision = view.revision;
     let hashed = service
         .hashes
-        .run(context.client_remaining(), move |wanted| {
-            reader.hash_all(&view, &|| wanted.holds())
+        .run(context.client_remaining(), move |interest| {
+            reader.hash_all(&view, &|| interest.holds())
         })
         .await?;
     let hash = hashed
@@ -70,9 +65,11 @@ pub(super) async fn hash(
 }
 
 fn log_slow_hash(service: &Service, context: &Context, method: &'static str, reply: &Reply) {
-    context.log_if_slow(service, method, None, reply.encoded_len(), || RequestSummary {
-        key: &[],
-        range_end: &[],
-        count: 0,
+    context.log_if_slow(service, method, None, reply.encoded_len(), || {
+        RequestSummary {
+            key: &[],
+            range_end: &[],
+            count: 0,
+        }
     });
 }

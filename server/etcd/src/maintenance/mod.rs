@@ -1,29 +1,28 @@
 //! The Maintenance service: status, alarms, leadership transfer, downgrade, defragmentation, hashes and snapshots.
 
-pub(crate) mod snapshot;
-pub(crate) mod hash;
+mod hash;
+mod snapshot;
 
+pub(crate) use hash::{hash, hash_kv};
 use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
 use holdfast_proto::etcd::etcdserverpb::downgrade_request::DowngradeAction;
 use holdfast_proto::etcd::etcdserverpb::{
-    AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DowngradeInfo, DowngradeRequest,
-    DowngradeResponse, MoveLeaderRequest, MoveLeaderResponse, StatusRequest, StatusResponse,
+    AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DefragmentRequest, DefragmentResponse,
+    DowngradeInfo, DowngradeRequest, DowngradeResponse, MoveLeaderRequest, MoveLeaderResponse,
+    StatusRequest, StatusResponse,
 };
 use holdfast_state::CommandResponse;
 use holdfast_state::auth::Access;
 use holdfast_store::types::MoveError;
 use holdfast_store::version::{ETCD_CLUSTER_VERSION, ETCD_VERSION, HOLDFAST_VERSION};
+pub(crate) use snapshot::snapshot;
 
-use crate::grpc::status;
-use crate::grpc::status::Status;
-use crate::service::Context;
-use crate::service::Reply;
-use crate::service::Service;
-use crate::kv;
+use crate::grpc::{Status, status};
+use crate::service::{Context, Reply, Service, fill_header, unexpected_response};
 
 /// Handles `Status`, using only local state.
-pub(super) async fn status(
+pub(crate) async fn status(
     service: &Service,
     _context: &Context,
     _request: StatusRequest,
@@ -58,7 +57,7 @@ pub(super) async fn status(
 }
 
 /// Handles `Alarm`. Listing is linearizable, and changes go through the Raft log.
-pub(super) async fn alarm(
+pub(crate) async fn alarm(
     service: &Service,
     context: &Context,
     request: AlarmRequest,
@@ -87,18 +86,33 @@ pub(super) async fn alarm(
             }
             match response {
                 CommandResponse::Alarm(response) => response,
-                _ => return Err(kv::unexpected_response()),
+                _ => return Err(unexpected_response()),
             }
         }
         // Such a request crashes etcd.
         Err(_) => return Err(status::UNKNOWN_METHOD),
     };
-    kv::fill_header(service, &mut response.header);
+    fill_header(service, &mut response.header);
     Ok(Reply::unary(&response))
 }
 
+/// Handles `Defragment`. Responds once the database has been rewritten, and without a header, as etcd does.
+pub(crate) async fn defragment(
+    service: &Service,
+    _context: &Context,
+    _request: DefragmentRequest,
+) -> Result<Reply, Status> {
+    let mut running = service.defragmenter.join(&service.node);
+    let receiver = running.wait_for(Option::is_some).await;
+    receiver
+        .map_err(|_| status::STOPPED)?
+        .clone()
+        .unwrap_or(Ok(()))?;
+    Ok(Reply::unary(&DefragmentResponse::default()))
+}
+
 /// Handles `MoveLeader`. The response has no header, as in etcd.
-pub(super) async fn move_leader(
+pub(crate) async fn move_leader(
     service: &Service,
     _context: &Context,
     request: MoveLeaderRequest,
@@ -113,7 +127,7 @@ pub(super) async fn move_leader(
 }
 
 /// Handles `Downgrade`. Holdfast members are downgraded without this RPC, and never to an older etcd version.
-pub(super) async fn downgrade(
+pub(crate) async fn downgrade(
     service: &Service,
     _context: &Context,
     request: DowngradeRequest,
@@ -160,8 +174,8 @@ fn storage_version(feature_level: u32) -> String {
 
 /// Extracts the Holdfast version and the feature level from a member's storage version. Returns `None` for etcd.
 pub fn parse_storage_version(storage_version: &str) -> Option<(&str, u32)> {
-    let (_, own) = storage_version.split_once("+holdfast-")?;
-    let (version, feature_level) = own.rsplit_once(".level-")?;
+    let (_, metadata) = storage_version.split_once("+holdfast-")?;
+    let (version, feature_level) = metadata.rsplit_once(".level-")?;
     Some((version, feature_level.parse().ok()?))
 }
 

@@ -20,14 +20,8 @@ use holdfast_store::version::ETCD_CLUSTER_VERSION;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc::{Sender, channel};
 
-use crate::grpc::status;
-use crate::grpc::status::Status;
-use crate::kv::store_failure;
-use crate::service::Context;
-use crate::service::Reply;
-use crate::grpc::Rpc;
-use crate::service::Service;
-use crate::grpc::codec;
+use crate::grpc::{Rpc, Status, codec, status};
+use crate::service::{Context, Reply, Service, store_failure};
 
 /// The number of file bytes per message, as in etcd.
 const BLOB_BYTES: usize = 32 * 1024;
@@ -39,7 +33,7 @@ const CHANNEL_CAPACITY: usize = 16;
 type Chunk = Result<Option<Bytes>, Status>;
 
 /// Handles `Snapshot`.
-pub(super) async fn snapshot(
+pub(crate) async fn snapshot(
     service: &Service,
     _context: &Context,
     _request: SnapshotRequest,
@@ -52,7 +46,10 @@ pub(super) async fn snapshot(
     tokio::task::spawn_blocking(move || {
         let done = export_and_send(&member, &chunks);
         if let Err(status) = &done {
-            tracing::warn!(reason = status.message(), "a snapshot was not sent completely");
+            tracing::warn!(
+                reason = status.message(),
+                "a snapshot was not sent completely"
+            );
         }
         // The receiver may have been dropped.
         let _ = chunks.blocking_send(done.map(|()| None));
@@ -71,10 +68,7 @@ fn export_and_send(member: &MemberHandle, chunks: &Sender<Chunk>) -> Result<(), 
     let dir = &member.temp_dir();
     let started = Instant::now();
     let failed = |error: std::io::Error| {
-        status::snapshot_failed(&format!(
-            "cannot use a file in {}: {error}",
-            dir.display()
-        ))
+        status::snapshot_failed(&format!("cannot use a file in {}: {error}", dir.display()))
     };
     let mut file = tempfile::tempfile_in(dir).map_err(failed)?;
     let check_cancelled = || match chunks.is_closed() {
@@ -117,7 +111,8 @@ fn send(file: &mut File, size: u64, chunks: &Sender<Chunk>) -> std::io::Result<(
     };
     let mut buffer = vec![0; BLOB_BYTES];
     while remaining > 0 {
-        let len = usize::try_from(remaining).map_or(BLOB_BYTES, |remaining| remaining.min(BLOB_BYTES));
+        let len =
+            usize::try_from(remaining).map_or(BLOB_BYTES, |remaining| remaining.min(BLOB_BYTES));
         let blob = &mut buffer[..len];
         file.read_exact(blob)?;
         digest.update(&*blob);

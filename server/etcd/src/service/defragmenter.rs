@@ -1,21 +1,18 @@
 //! Runs defragmentation, which rewrites the database while the node continues to serve.
 
-use holdfast_proto::etcd::etcdserverpb::{DefragmentRequest, DefragmentResponse};
 use holdfast_store::raft::defragment::DefragmentError;
 use holdfast_store::raft::node::Node;
 use parking_lot::Mutex;
 use tokio::sync::watch::{self, Receiver};
 
-use crate::grpc::status;
-use crate::grpc::status::Status;
-use super::{Context, Reply, Service};
+use crate::grpc::{Status, status};
 
 /// The result of a run, or `None` while it is in progress.
 type Completion = Option<Result<(), Status>>;
 
 /// Allows one run at a time. Calls that arrive during a run share its result.
 #[derive(Default)]
-pub(super) struct Defragmenter {
+pub(crate) struct Defragmenter {
     running: Mutex<Option<Receiver<Completion>>>,
 }
 
@@ -23,7 +20,7 @@ impl Defragmenter {
     /// Starts a run, or joins the one in progress.
     ///
     /// A run has its own thread. It continues even if all callers cancel, because a partial run frees no space.
-    fn join(&self, node: &Node) -> Receiver<Completion> {
+    pub(crate) fn join(&self, node: &Node) -> Receiver<Completion> {
         let mut running = self.running.lock();
         if let Some(running) = &*running
             // If the sender was dropped, the thread has exited, with or without a result.
@@ -49,19 +46,4 @@ impl Defragmenter {
         *running = Some(receiver.clone());
         receiver
     }
-}
-
-/// Handles `Defragment`. Responds once the database has been rewritten, and without a header, as etcd does.
-pub(super) async fn defragment(
-    service: &Service,
-    _context: &Context,
-    _request: DefragmentRequest,
-) -> Result<Reply, Status> {
-    let mut running = service.defragmenter.join(&service.node);
-    let receiver = running.wait_for(Option::is_some).await;
-    receiver
-        .map_err(|_| status::STOPPED)?
-        .clone()
-        .unwrap_or(Ok(()))?;
-    Ok(Reply::unary(&DefragmentResponse::default()))
 }

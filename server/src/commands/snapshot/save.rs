@@ -134,17 +134,17 @@ async fn fetch(dialer: &Dialer, endpoint: &str, out: &mut File) -> Result<String
 
 /// Takes a whole message off the front of what came in.
 fn next_message(buffer: &mut BytesMut) -> Result<Option<Bytes>, Failure> {
-    let Some(prefix) = buffer.first_chunk::<{ codec::PREFIX }>() else {
+    let Some(prefix) = buffer.first_chunk::<{ codec::PREFIX_LEN }>() else {
         return Ok(None);
     };
     let len = u32::from_be_bytes([prefix[1], prefix[2], prefix[3], prefix[4]]) as usize;
     if prefix[0] != 0 || len > LONGEST {
         return Err("the server did not send a snapshot".into());
     }
-    if buffer.len() < codec::PREFIX + len {
+    if buffer.len() < codec::PREFIX_LEN + len {
         return Ok(None);
     }
-    buffer.advance(codec::PREFIX);
+    buffer.advance(codec::PREFIX_LEN);
     Ok(Some(buffer.split_to(len).freeze()))
 }
 
@@ -184,7 +184,7 @@ mod tests {
                 loop {
                     match next_message(&mut buffer) {
                         Ok(Some(message)) => {
-                            let from = taken + codec::PREFIX;
+                            let from = taken + codec::PREFIX_LEN;
                             assert_eq!(message, rest[from..from + message.len()]);
                             taken = from + message.len();
                             let _ = SnapshotResponse::decode(message);

@@ -5,7 +5,7 @@ use std::io;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use holdfast_etcd::grpc::status;
+use holdfast_etcd::grpc;
 use holdfast_net::dialer;
 use holdfast_net::dialer::{Channel, Connection, Dialer};
 use holdfast_proto::etcd::etcdserverpb::cluster_client::ClusterClient;
@@ -106,7 +106,7 @@ impl Endpoint {
                     match (status.code(), status.message()) {
                         (Code::Unimplemented, _) => Silence::OtherService,
                         (code, "") => Silence::Failed(code.to_string()),
-                        (_, text) if text == status::Status::from(AuthError::UserEmpty).text() => {
+                        (_, text) if text == grpc::Status::from(AuthError::UserEmpty).message() => {
                             Silence::NeedsLogin
                         }
                         (_, message) => Silence::Failed(message.to_owned()),

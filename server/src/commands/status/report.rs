@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_etcd::maintenance::told_in;
+use holdfast_etcd::parse_storage_version;
 use holdfast_proto::etcd::etcdserverpb::{Member, StatusResponse};
 use serde_json::{Value, json};
 
@@ -206,7 +206,7 @@ impl Report {
         ];
         match &row.answer {
             Ok(status) => {
-                let told = told_in(&status.storage_version);
+                let told = parse_storage_version(&status.storage_version);
                 cells.extend([
                     status.raft_term.to_string(),
                     status.raft_index.to_string(),
@@ -252,8 +252,8 @@ impl Report {
         });
         let more = match &row.answer {
             Ok(status) => json!({
-                "holdfast_version": told_in(&status.storage_version).map(|(version, _)| version),
-                "level": told_in(&status.storage_version).map(|(_, level)| level),
+                "holdfast_version": parse_storage_version(&status.storage_version).map(|(version, _)| version),
+                "level": parse_storage_version(&status.storage_version).map(|(_, level)| level),
                 "leader": format!("{:x}", status.leader),
                 "term": status.raft_term,
                 "raft_index": status.raft_index,

@@ -1,0 +1,107 @@
+//! Routes the requests of a client port to the gRPC services or the HTTP handler.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_net::body::Body;
+use holdfast_net::listener::{Arriving, Peer, Serve};
+use holdfast_store::bootstrap::MemberHandle;
+use http::header::CONTENT_TYPE;
+use http::{Request, Response, Version};
+use tokio::sync::watch::Receiver;
+
+use crate::authentication::Authenticator;
+use crate::dispatch::dispatch;
+use crate::grpc::GrpcBody;
+use crate::http::HttpHandler;
+use crate::service::{Options, Service};
+
+/// The number of consecutive checks without a leader after which streams are canceled.
+const MAX_NO_LEADER_CHECKS: u32 = 3;
+
+/// Serves gRPC and HTTP on `--listen-client-urls`. There is one per node, shared by all connections.
+pub struct Router {
+    service: Service,
+    http: HttpHandler,
+}
+
+/// Serves only the HTTP part of a [`Router`], for `--listen-client-http-urls`.
+pub struct HttpOnlyRouter(pub Arc<Router>);
+
+impl Router {
+    /// Creates the router of a node. `stopping` becomes true when shutdown begins.
+    pub fn new(
+        member: MemberHandle,
+        http: HttpHandler,
+        authenticator: Authenticator,
+        options: Options,
+        stopping: Receiver<bool>,
+    ) -> Arc<Self> {
+        let service = Service::new(member, authenticator, options, stopping);
+        Arc::new(Self { service, http })
+    }
+
+    /// Returns a task that cancels the streams that require a leader while this member has none. The task exits when
+    /// the router is dropped.
+    ///
+    /// Reopening a stream costs more than retrying a request. As in etcd, streams are therefore only canceled after
+    /// three consecutive checks without a leader, one election timeout apart.
+    pub fn monitor_leader(
+        self: &Arc<Self>,
+        election_timeout: Duration,
+    ) -> impl Future<Output = ()> + use<> {
+        let router = Arc::downgrade(self);
+        async move {
+            let mut failed_checks = 0;
+            loop {
+                tokio::time::sleep(election_timeout).await;
+                let Some(router) = router.upgrade() else {
+                    return;
+                };
+                if router.service.node.status().has_leader {
+                    failed_checks = 0;
+                    continue;
+                }
+                failed_checks += 1;
+                if failed_checks >= MAX_NO_LEADER_CHECKS {
+                    router.service.leader_loss.notify();
+                }
+                if failed_checks == MAX_NO_LEADER_CHECKS {
+                    tracing::warn!(
+                        "no leader for three election timeouts: canceling the streams that require a leader"
+                    );
+                }
+            }
+        }
+    }
+
+    /// Serves a non-gRPC request. The future is boxed to keep the tasks of gRPC streams small.
+    async fn serve_http(&self, peer: &Peer, request: Request<Arriving>) -> Response<Body> {
+        Box::pin(self.http.respond(&self.service, peer, request)).await
+    }
+}
+
+impl Serve for Router {
+    async fn respond(&self, peer: &Peer, request: Request<Arriving>) -> Response<Body> {
+        if is_grpc(&request) {
+            dispatch(&self.service, peer, request.map(GrpcBody::Grpc)).await
+        } else {
+            self.serve_http(peer, request).await
+        }
+    }
+}
+
+impl Serve for HttpOnlyRouter {
+    async fn respond(&self, peer: &Peer, request: Request<Arriving>) -> Response<Body> {
+        self.0.serve_http(peer, request).await
+    }
+}
+
+/// Returns whether a request is gRPC: HTTP/2 with gRPC's content type, which may have a `+` or `;` suffix.
+fn is_grpc(request: &Request<Arriving>) -> bool {
+    request.version() == Version::HTTP_2
+        && request
+            .headers()
+            .get(CONTENT_TYPE)
+            .is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
+}
