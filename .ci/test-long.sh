@@ -4,7 +4,7 @@
 # usage: make test-long [PARTS="faults mutants"]
 set -euo pipefail
 cd "$(dirname "$0")/.."
-parts=(faults controls robustness seeds browser clients control-plane etcd-e2e upgrade doc mutants dist)
+parts=(faults controls robustness seeds browser clients library control-plane etcd-e2e upgrade doc mutants dist)
 holdfast=$PWD/target/debug/holdfast
 sudo=$([ "$(id -u)" = 0 ] || echo sudo)
 
@@ -42,6 +42,9 @@ part_clients() {
   tests --test api --test cluster -- --ignored operators:: kube_apiservers_storage
   HOLDFAST_BIN=$holdfast cargo test --locked --manifest-path server/tests/operators/etcd_client/Cargo.toml --target-dir target/etcd-client
 }
+
+# The store as a dependency of a project outside of the workspace.
+part_library() { tests --test library -- --ignored; }
 
 # Upstream kube-apiserver, kube-controller-manager and kube-scheduler.
 part_control-plane() {

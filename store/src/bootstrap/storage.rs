@@ -1,5 +1,10 @@
 //! Where a member keeps its data: in a folder, or in memory until it stops.
 
+use std::path::Path;
+use holdfast_state::StoreError;
+use holdfast_state::engine::rocks::RocksEngine;
+use holdfast_state::types::feature_level;
+use crate::storage::data_dir;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -42,6 +47,7 @@ impl Home {
         if config.is_in_memory {
             return Ok(Self::in_memory(bootstrap()?));
         }
+        check_feature_level(&config.data_dir)?;
         let folder = DataDir::open(
             &config.data_dir,
             config.wal_dir.as_deref(),
@@ -102,5 +108,22 @@ impl Home {
             Some(folder) => Box::new(folder.quarantine()),
             None => Box::new(|_: &str| {}),
         }
+    }
+}
+
+/// Rejects a database of an unsupported feature level before anything in the data directory is modified.
+///
+/// All other errors are left to the regular open, which has the lock and reports them in detail.
+fn check_feature_level(data_dir: &Path) -> Result<(), StartError> {
+    let Ok(database) = data_dir::existing_database(data_dir) else {
+        return Ok(());
+    };
+    let checked = RocksEngine::open_read_only(&database).and_then(|engine| holdfast_state::check_feature_level(&engine, feature_level::max_supported()));
+    match checked {
+        Err(source @ StoreError::OlderFeatureLevel { .. }) => Err(StartError::Store {
+            folder: database.display().to_string(),
+            source,
+        }),
+        _ => Ok(()),
     }
 }

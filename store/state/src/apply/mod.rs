@@ -135,7 +135,7 @@ impl StateMachine {
         let state = meta::current(&*engine)?;
         let alarms = Arc::new(meta::alarms(&*engine)?);
         let members = Arc::new(meta::members(&*engine)?);
-        let auth = Arc::new(Auth::read(&*engine, feature_level)?);
+        let auth = Arc::new(Auth::read(&*engine)?);
         let terms = Arc::new(meta::terms(&*engine)?);
         let applied = state.as_ref().map(|state| state.applied);
         let revision = state
@@ -517,26 +517,40 @@ fn retained_bytes(options: &Options) -> u64 {
     (options.value_budget_bytes / 4).max(MIN_BYTES) as u64
 }
 
-/// Reads the feature level of a database. Rejects a level above `max_level`, which a newer version wrote.
-fn read_feature_level(engine: &dyn StateEngine, max_level: u32) -> Result<u32, StoreError> {
+/// Returns the feature level of a database, or `None` if it has none yet. Fails unless this version supports the level.
+///
+/// It only reads, so it also works on an engine that is opened read-only.
+pub fn check_feature_level(engine: &dyn StateEngine, max_level: u32) -> Result<Option<u32>, StoreError> {
     match meta::feature_level(engine)? {
         Some(found) if found > max_level => Err(StoreError::NewerFeatureLevel {
             found,
             known: max_level,
         }),
-        Some(found) => Ok(found),
-        // A new database. Its feature level rises with the first entry that carries a higher one.
-        None => {
-            let mut batch = Batch::default();
-            batch.put(
-                Family::Meta,
-                |out| out.extend_from_slice(schema::META_FORMAT),
-                |out| schema::put_feature_level(out, feature_level::OLDEST),
-            );
-            engine.write(&batch)?;
-            Ok(feature_level::OLDEST)
+        Some(found) if found < feature_level::OLDEST => {
+            // A database that is new or was just restored has applied no command, so its level has had no effect.
+            let applied = meta::current(engine)?.map(|meta| meta.applied);
+            if applied.is_some_and(|id| id.index > 1) {
+                return Err(StoreError::OlderFeatureLevel { found });
+            }
+            Ok(None)
         }
+        found => Ok(found),
     }
+}
+
+/// Returns the feature level of a database, and initializes it in a new one.
+fn read_feature_level(engine: &dyn StateEngine, max_level: u32) -> Result<u32, StoreError> {
+    if let Some(level) = check_feature_level(engine, max_level)? {
+        return Ok(level);
+    }
+    let mut batch = Batch::default();
+    batch.put(
+        Family::Meta,
+        |out| out.extend_from_slice(schema::META_FORMAT),
+        |out| schema::put_feature_level(out, feature_level::OLDEST),
+    );
+    engine.write(&batch)?;
+    Ok(feature_level::OLDEST)
 }
 
 /// Builds the index without values and returns it with the size of its entries. Attaches keys to their leases.
@@ -606,19 +620,13 @@ fn apply_commands(
     respond_to: Option<(u64, u64)>,
     results: &mut Vec<CommandResult>,
 ) -> Result<(), StoreError> {
-    writer.raise_feature_level(envelope.feature_level);
-    writer.time_ms = if writer.feature_level >= feature_level::TIMES {
-        envelope.leader_time_ms
-    } else {
-        0
-    };
+    writer.feature_level = writer.feature_level.max(envelope.feature_level);
+    writer.time_ms = envelope.leader_time_ms;
     results.reserve(envelope.commands.len());
     for command in &envelope.commands {
         let origin = (command.member, command.boot);
         writer.budget = ResponseBudget::new(respond_to.is_none_or(|here| here == origin));
-        if writer.feature_level >= feature_level::AUTHORS {
-            writer.author.clone_from(&command.user);
-        }
+        writer.author.clone_from(&command.user);
         let op = command.op.as_ref();
         let op = op.expect("unknown commands were rejected before");
         let result = apply_command(writer, id, caller_of(command), op)?;

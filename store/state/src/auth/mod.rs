@@ -25,7 +25,6 @@ use crate::schema;
 use crate::schema::{AuthItem, Family};
 use crate::types::auth_error::AuthError;
 use crate::types::error::StoreError;
-use crate::types::feature_level;
 
 /// The user that must exist while authentication is enabled, and the role that has all permissions.
 const ROOT: &str = "root";
@@ -90,19 +89,15 @@ impl Default for Auth {
 }
 
 impl Auth {
-    /// Loads the auth data of a database at the given feature level.
-    ///
-    /// Below [`feature_level::USERS`], authentication is disabled regardless of the stored flag. Versions without auth
-    /// support could restore an etcd cluster with the flag set, and ignored it. All members must agree, so they start
-    /// with the flag cleared when the feature level rises.
-    pub(crate) fn read(engine: &dyn StateEngine, feature_level: u32) -> Result<Self, StoreError> {
+    /// Loads the auth data of a database.
+    pub(crate) fn read(engine: &dyn StateEngine) -> Result<Self, StoreError> {
         let (mut auth, mut failure) = (Self::default(), None);
         let mut users = Vec::new();
         let (start, end) = schema::auth_bounds();
         engine.scan(Family::Meta, &start, Some(&end), &mut |key, value, _| {
             match schema::auth_item(key, value) {
                 Ok(AuthItem::Enabled(is_enabled)) => {
-                    auth.enabled = Some(is_enabled && feature_level >= feature_level::USERS);
+                    auth.enabled = Some(is_enabled);
                 }
                 // 0 is the revision of an etcd that was never started.
                 Ok(AuthItem::Revision(revision)) => auth.revision = revision.max(1),

@@ -180,13 +180,7 @@ pub fn import(
     }
     import.write()?;
     // Users and roles that cannot be read would keep the node from starting.
-    let auth = Auth::read(engine, feature_level::USERS)?;
-    // With authentication enabled, clients must be able to log in even before all members have reported their level.
-    let feature_level = if auth.is_enabled() {
-        feature_level::USERS
-    } else {
-        feature_level::OLDEST
-    };
+    Auth::read(engine)?;
     let Import {
         imported, batch, ..
     } = &mut import;
@@ -216,7 +210,7 @@ pub fn import(
     batch.put(
         Family::Meta,
         |out| out.extend_from_slice(schema::META_FORMAT),
-        |out| schema::put_feature_level(out, feature_level),
+        |out| schema::put_feature_level(out, feature_level::OLDEST),
     );
     let membership = &initial_state.membership;
     let encoded = membership.membership.encode();

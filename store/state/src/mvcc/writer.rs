@@ -20,7 +20,6 @@ use crate::lease::{LeaseChange, Leases};
 use crate::schema;
 use crate::schema::{AuthItem, Family, Op, Stamp};
 use crate::types::auth_error::AuthError;
-use crate::types::feature_level;
 use crate::types::record::{Fields, IndexEntry, Record, VersionMeta};
 use crate::types::response::{CommandResponse, RequestError};
 
@@ -197,17 +196,6 @@ impl Writer<'_> {
         Ok(CommandResponse::Members(self.members.list()))
     }
 
-    /// Raises the cluster's feature level to that of an entry, if it is higher.
-    pub(crate) fn raise_feature_level(&mut self, feature_level: u32) {
-        if self.feature_level < feature_level::USERS
-            && feature_level >= feature_level::USERS
-            && let Some(enabled_item) = self.auth.enabled_item()
-        {
-            // The flag was loaded as disabled, but may be stored as enabled.
-            self.put_auth_item(&enabled_item);
-        }
-        self.feature_level = self.feature_level.max(feature_level);
-    }
 
     fn put_auth_item(&mut self, item: &AuthItem) {
         self.batch.put(

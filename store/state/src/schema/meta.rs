@@ -9,13 +9,10 @@ use crate::cluster::term_history::TermHistory;
 use crate::types::entry::{LogId, Membership};
 use crate::types::error::StoreError;
 use crate::types::snapshot_meta::{SnapshotMeta, StoredMembership};
-use crate::types::{feature_level, varint};
+use crate::types::varint;
 
-/// `meta`: the cluster's feature level, as a varint. It uses the key, and for [`feature_level::OLDEST`] the value, that
-/// versions without feature levels expect; they reject any other value.
+/// `meta`: the cluster's feature level, as a varint.
 pub const META_FORMAT: &[u8] = b"format";
-/// The stored value of [`feature_level::OLDEST`].
-const OLDEST_FORMAT: u64 = 1;
 /// `meta`: an encoded [`SnapshotMeta`], written with every batch. A single value, so that reads are atomic.
 pub const META_STATE: &[u8] = b"state";
 /// `meta`: the GC position, as varints: the first revision in `log`, then the revision and sub-revision of the first
@@ -33,15 +30,7 @@ pub const META_TERMS: &[u8] = b"terms";
 
 /// Appends the value of [`META_FORMAT`].
 pub fn put_feature_level(out: &mut Vec<u8>, level: u32) {
-    let is_oldest = level <= feature_level::OLDEST;
-    varint::put(
-        out,
-        if is_oldest {
-            OLDEST_FORMAT
-        } else {
-            level.into()
-        },
-    );
+    varint::put(out, level.into());
 }
 
 /// Reads [`META_FORMAT`].
@@ -50,7 +39,6 @@ pub fn stored_feature_level(stored: &[u8]) -> Result<u32, StoreError> {
     varint::take(&mut rest)
         .filter(|_| rest.is_empty())
         .and_then(|found| u32::try_from(found).ok())
-        .map(|found| found.max(feature_level::OLDEST))
         .ok_or_else(|| {
             StoreError::corrupt("the feature level in column family meta is not a number")
         })
@@ -288,25 +276,6 @@ mod tests {
         }
     }
 
-    #[test]
-    fn the_oldest_level_is_stored_as_versions_from_before_levels_expect_it() {
-        for (known, number) in [
-            (0, 1),
-            (feature_level::OLDEST, 1),
-            (feature_level::TIMES, 5),
-            (300, 300),
-        ] {
-            let (mut stored, mut expected) = (Vec::new(), Vec::new());
-            put_feature_level(&mut stored, known);
-            varint::put(&mut expected, number);
-            assert_eq!(stored, expected);
-            assert_eq!(
-                stored_feature_level(&stored).unwrap(),
-                known.max(feature_level::OLDEST)
-            );
-        }
-        assert!(stored_feature_level(&[]).is_err() && stored_feature_level(&[1, 1]).is_err());
-    }
 
     #[test]
     fn alarms_round_trip() {

@@ -55,6 +55,13 @@ pub enum StoreError {
         /// The highest supported feature level.
         known: u32,
     },
+    /// The database was written by a version that was never released.
+    #[error("the state database has feature level {found}, but this version needs {} or higher: save a snapshot with \
+         the version that wrote it, and restore that snapshot with this version", super::feature_level::OLDEST)]
+    OlderFeatureLevel {
+        /// The feature level on disk.
+        found: u32,
+    },
     /// This version does not support a log entry. Skipping it would let members diverge.
     #[error(
         "log entry {index} has {unsupported}, which this version does not support: start the newer version again"

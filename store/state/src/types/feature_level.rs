@@ -10,17 +10,8 @@
 use holdfast_proto::command::command::Op;
 use holdfast_proto::command::{AuthChange, MemberChange};
 
-/// The level that all versions support. Versions that predate level negotiation support no other.
-pub const OLDEST: u32 = 4;
-
-/// From this level on, versions of keys carry the time of their change.
-pub const TIMES: u32 = 5;
-
-/// From this level on, there are commands about users and roles.
-pub const USERS: u32 = 6;
-
-/// From this level on, versions of keys carry the name of the user who made the change.
-pub const AUTHORS: u32 = 7;
+/// The oldest supported level, at which a new cluster starts. Lower levels belong to versions that were never released.
+pub const OLDEST: u32 = 7;
 
 /// From this level on, leases have a generation, and an expiry ends only the lease of its generation.
 pub const LEASE_GENERATIONS: u32 = 8;
@@ -29,6 +20,7 @@ pub const LEASE_GENERATIONS: u32 = 8;
 pub const FEATURE_LEVEL: u32 = LEASE_GENERATIONS;
 
 /// The level of a simulated next version, for tests. It supports one more command, [`Op::NextPut`].
+#[cfg(feature = "next-version")]
 pub const NEXT: u32 = FEATURE_LEVEL + 1;
 
 /// Returns the level that a command requires, or `None` if this version does not fully know the command: an unknown
@@ -46,9 +38,13 @@ pub fn required_by(op: Option<&Op>) -> Option<u32> {
         | Op::LeaseGrant(_)
         | Op::LeaseRevoke(_)
         | Op::LeaseCheckpoints(_)
-        | Op::LeaseExpiry(_) => Some(OLDEST),
-        Op::AuthChange(_) | Op::Login(_) => Some(USERS),
+        | Op::LeaseExpiry(_)
+        | Op::AuthChange(_)
+        | Op::Login(_) => Some(OLDEST),
+        #[cfg(feature = "next-version")]
         Op::NextPut(_) => Some(NEXT),
+        #[cfg(not(feature = "next-version"))]
+        Op::NextPut(_) => None,
     }
 }
 
@@ -58,24 +54,16 @@ pub fn is_supported(op: Option<&Op>, max_level: u32) -> bool {
     required_by(op).is_some_and(|level| level <= max_level)
 }
 
-/// The highest level that this process supports.
-#[cfg(not(debug_assertions))]
-#[inline(always)]
-pub const fn max_supported() -> u32 {
-    FEATURE_LEVEL
-}
-
-/// The highest level that this process supports. In a debug build, the variable `HOLDFAST_NEXT_VERSION` makes it behave
-/// as the next version, so that tests need only one binary to upgrade a cluster.
-#[cfg(debug_assertions)]
+/// Returns the highest level that this process supports.
+///
+/// In a debug build with the feature `next-version`, the variable `HOLDFAST_NEXT_VERSION` makes the process behave as
+/// the next version, so that tests need only one binary to upgrade a cluster.
 pub fn max_supported() -> u32 {
-    static IS_NEXT: std::sync::OnceLock<bool> = std::sync::OnceLock::new();
-    // This reads the environment, but never in a release build.
-    if *IS_NEXT.get_or_init(|| std::env::var_os("HOLDFAST_NEXT_VERSION").is_some()) {
-        NEXT
-    } else {
-        FEATURE_LEVEL
+    #[cfg(all(feature = "next-version", debug_assertions))]
+    if std::env::var_os("HOLDFAST_NEXT_VERSION").is_some() {
+        return NEXT;
     }
+    FEATURE_LEVEL
 }
 
 #[cfg(test)]

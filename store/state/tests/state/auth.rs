@@ -14,13 +14,10 @@ use holdfast_proto::etcd::etcdserverpb::{
     LeaseRevokeRequest, PutRequest,
 };
 use holdfast_state::engine::memory::MemoryEngine;
-use holdfast_state::engine::{Batch as EngineBatch, StateEngine as _};
-use holdfast_state::schema::Family;
 use holdfast_state::types::auth_error::AuthError;
-use holdfast_state::types::feature_level;
 use holdfast_state::{
     BATCH_FORMAT, CommandResponse, Entry, FEATURE_LEVEL, LogId, Options, Payload, RequestError,
-    StateMachine, TokenChange, schema,
+    StateMachine, TokenChange,
 };
 use prost::Message as _;
 
@@ -339,24 +336,3 @@ fn users_and_roles_survive_restarts_and_come_with_an_installed_state() {
     assert_eq!(rejected, Err(AuthError::PermissionDenied.into()));
 }
 
-/// Versions without auth support could restore an etcd cluster with authentication enabled, and did not enforce it.
-#[test]
-fn permissions_that_old_members_do_not_enforce_are_off_on_all_members() {
-    let (_, engine) = with_users();
-    let mut batch = EngineBatch::default();
-    batch.put(
-        Family::Meta,
-        |out| out.extend_from_slice(schema::META_FORMAT),
-        |out| schema::put_feature_level(out, feature_level::OLDEST),
-    );
-    engine.write(&batch).unwrap();
-    let open = || StateMachine::open(engine.clone(), Options::default()).unwrap();
-    assert!(!open().reader().view().auth.is_enabled());
-    // This entry raises the level.
-    apply_one(&mut open(), Op::Put(put("a", "1"))).unwrap();
-    let mut machine = open();
-    assert_eq!(machine.feature_level(), FEATURE_LEVEL);
-    assert!(send(&mut machine, "", 1, Op::Put(put("a", "2"))).is_ok());
-    apply_one(&mut machine, enable()).unwrap();
-    assert!(open().reader().view().auth.is_enabled());
-}

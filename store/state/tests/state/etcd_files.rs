@@ -228,7 +228,7 @@ fn a_state_with_permissions_is_imported_at_the_level_that_logins_need() {
     let (machine, _) = imported(&file, None).unwrap();
     let view = machine.reader().view();
     assert!(view.auth.is_enabled());
-    assert_eq!(view.feature_level, feature_level::USERS);
+    assert_eq!(view.feature_level, feature_level::OLDEST);
 }
 
 #[test]

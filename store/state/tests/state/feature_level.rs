@@ -5,12 +5,10 @@ use std::sync::Arc;
 use holdfast_proto::command::command::Op;
 use holdfast_proto::command::{Batch, Command};
 use holdfast_state::engine::memory::MemoryEngine;
-use holdfast_state::engine::{StateEngine as _, Step};
-use holdfast_state::schema::Family;
 use holdfast_state::types::error::Unsupported;
-use holdfast_state::types::feature_level::{NEXT, OLDEST, TIMES};
+use holdfast_state::types::feature_level::{FEATURE_LEVEL, NEXT, OLDEST};
 use holdfast_state::{
-    BATCH_FORMAT, Entry, LogId, Options, Payload, StateMachine, StoreError, schema,
+    BATCH_FORMAT, Entry, LogId, Options, Payload, StateMachine, StoreError,
 };
 use prost::Message as _;
 
@@ -40,49 +38,29 @@ fn opened(engine: &Arc<MemoryEngine>, max_feature_level: u32) -> Result<StateMac
     StateMachine::open_with(engine.clone(), Options::default(), max_feature_level)
 }
 
-/// Returns what versions without feature levels would see: the format number, and the version timestamps, which they
-/// cannot decode.
-fn seen_by_old_versions(engine: &MemoryEngine) -> (Vec<u8>, Vec<u64>) {
-    let (mut format, mut times) = (Vec::new(), Vec::new());
-    engine
-        .get(Family::Meta, schema::META_FORMAT, &mut |stored| {
-            format = stored.to_vec();
-        })
-        .unwrap();
-    engine
-        .scan(Family::Kv, &[], None, &mut |_, value, _| {
-            times.push(schema::kv_stamp(value).unwrap().time_ms);
-            Step::Next
-        })
-        .unwrap();
-    (format, times)
-}
 
 #[test]
 fn a_database_stays_readable_for_old_versions_until_its_level_rises() {
     let engine = Arc::new(MemoryEngine::new());
-    let mut machine = opened(&engine, TIMES).unwrap();
+    let mut machine = opened(&engine, FEATURE_LEVEL).unwrap();
     let put = |key| Op::Put(put(key, "value"));
     machine.apply(&[entry(1, OLDEST, put("a"))]).unwrap();
     assert_eq!(machine.reader().view().feature_level, OLDEST);
-    assert_eq!(seen_by_old_versions(&engine), (vec![1], vec![0]));
 
     // So the member can be downgraded, and then upgraded again.
     let mut machine = opened(&engine, OLDEST).unwrap();
     machine.apply(&[entry(2, OLDEST, put("b"))]).unwrap();
-    let mut machine = opened(&engine, TIMES).unwrap();
-    machine.apply(&[entry(3, TIMES, put("c"))]).unwrap();
-    assert_eq!(machine.reader().view().feature_level, TIMES);
+    let mut machine = opened(&engine, FEATURE_LEVEL).unwrap();
+    machine.apply(&[entry(3, FEATURE_LEVEL, put("c"))]).unwrap();
+    assert_eq!(machine.reader().view().feature_level, FEATURE_LEVEL);
     // A new leader that has not applied that entry yet proposes with the old level. The level does not fall.
     machine.apply(&[entry(4, OLDEST, put("d"))]).unwrap();
-    assert_eq!(machine.reader().view().feature_level, TIMES);
-    let (format, times) = seen_by_old_versions(&engine);
-    assert_eq!((format, times), (vec![5], vec![0, 0, NOW, NOW]));
+    assert_eq!(machine.reader().view().feature_level, FEATURE_LEVEL);
     let result = opened(&engine, OLDEST).map(|_| ());
     assert!(
         matches!(
             result,
-            Err(StoreError::NewerFeatureLevel { found: 5, known: 4 })
+            Err(StoreError::NewerFeatureLevel { found: FEATURE_LEVEL, known: OLDEST })
         ),
         "{result:?}"
     );
@@ -97,9 +75,9 @@ fn only_the_next_version_applies_its_commands() {
     assert_eq!(machine.reader().view().revision, 2);
     for (feature_level, expected) in [
         (NEXT, Unsupported::FeatureLevel(NEXT)),
-        (TIMES, Unsupported::Command(0)),
+        (FEATURE_LEVEL, Unsupported::Command(0)),
     ] {
-        let mut machine = opened(&Arc::default(), TIMES).unwrap();
+        let mut machine = opened(&Arc::default(), FEATURE_LEVEL).unwrap();
         match machine.apply(&[entry(1, feature_level, next())]) {
             Err(StoreError::UnknownCommand { unsupported, .. }) => {
                 assert_eq!(unsupported, expected)

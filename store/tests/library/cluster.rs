@@ -1,0 +1,94 @@
+//! Clusters of several members in one process.
+
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use holdfast_store::{Builder, ErrorKind, Store};
+use holdfast_testkit::certificates::CertificateAuthority;
+use holdfast_testkit::eventually_async;
+
+use crate::{kind, peer_url, value};
+
+const NAMES: [&str; 3] = ["n1", "n2", "n3"];
+
+async fn start_three(scheme: &str, configure: impl Fn(Builder, &str) -> Builder) -> Vec<Store> {
+    let members = NAMES.map(|name| (name, peer_url(scheme)));
+    let builder = |name| Store::builder().name(name).in_memory().cluster(members.clone());
+    try_join_all(NAMES.map(|name| configure(builder(name), name).start())).await.unwrap()
+}
+
+async fn leader(stores: &[Store]) -> usize {
+    let find = async || stores.iter().position(|store| store.status().unwrap().is_leader());
+    eventually_async("a leader", find).await
+}
+
+async fn put(store: &Store, key: &str, value: &str) {
+    eventually_async("a write", async || store.put(key, value).await).await;
+}
+
+#[tokio::test]
+async fn a_cluster_with_peer_tls_survives_the_loss_of_its_leader_but_not_of_its_majority() {
+    let directory = tempfile::tempdir().unwrap();
+    let ca = CertificateAuthority::new(directory.path(), "ca");
+    let mut stores = start_three("https", |builder, name| {
+        ca.issue(name, &["127.0.0.1"]);
+        let file = |extension| ca.file(&format!("{name}.{extension}"));
+        builder.peer_tls(file("crt"), file("key"), ca.file("ca.crt"))
+    })
+    .await;
+    put(&stores[0], "color", "blue").await;
+
+    stores.remove(leader(&stores).await).shutdown().await;
+    put(&stores[0], "color", "green").await;
+    let read = eventually_async("a read", async || stores[1].get("color").await).await;
+    assert_eq!(read.unwrap().value, "green");
+
+    stores.remove(0).shutdown().await;
+    assert_eq!(kind(stores[0].get("color").await), ErrorKind::Unavailable);
+    let write = kind(stores[0].put("color", "red").await);
+    assert!(matches!(write, ErrorKind::Unavailable | ErrorKind::UnknownOutcome));
+    assert_eq!(stores[0].range("color").serializable().await.unwrap().kvs[0].value, "green");
+}
+
+#[tokio::test]
+async fn leadership_is_transferred() {
+    let stores = start_three("http", |builder, _| builder.election_timeout(Duration::from_secs(2))).await;
+    eventually_async("the transfer", async || {
+        let from = leader(&stores).await;
+        let to = &stores[(from + 1) % 3];
+        stores[from].transfer_leadership(to.status()?.id).await?;
+        assert_eq!(stores[from].status()?.leader, Some(to.status()?.id));
+        Ok::<_, holdfast_store::Error>(())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_learner_joins_is_promoted_and_stops_when_it_is_removed() {
+    let members = [("n1", peer_url("http")), ("n2", peer_url("http"))];
+    let builder = |name| Store::builder().name(name).in_memory();
+    let first = builder("n1").cluster([members[0].clone()]).start().await.unwrap();
+    first.put("color", "blue").await.unwrap();
+
+    let id = first.add_learner(&members[1].1).await.unwrap();
+    let second = builder("n2").cluster(members).join().start().await.unwrap();
+    assert_eq!(second.status().unwrap().id, id);
+    eventually_async("the promotion", async || first.promote_member(id).await).await;
+    assert_eq!(value(&second, "color").await.unwrap(), "blue");
+    let listed = second.members().await.unwrap();
+    assert_eq!(listed.iter().filter(|member| !member.is_learner).count(), 2);
+
+    eventually_async("the removal", async || first.remove_member(id).await).await;
+    let reason = second.stopped().await;
+    assert!(reason.to_string().contains("removed"), "{reason}");
+    assert_eq!(kind(second.get("color").await), ErrorKind::Stopped);
+    second.shutdown().await;
+    put(&first, "color", "green").await;
+}
+
+#[tokio::test]
+async fn a_member_without_a_peer_port_cannot_add_others() {
+    let store = crate::in_memory().await;
+    assert_eq!(kind(store.add_member("http://127.0.0.1:1").await), ErrorKind::FailedPrecondition);
+    assert_eq!(kind(store.add_member("nonsense").await), ErrorKind::InvalidArgument);
+}

@@ -1,0 +1,101 @@
+//! Configuration, startup, shutdown and snapshots.
+
+use std::net::TcpListener;
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use holdfast_store::{ErrorKind, Store};
+use holdfast_testkit::eventually_async;
+
+use crate::{in_memory, kind, peer_url, value};
+
+#[tokio::test]
+async fn invalid_configurations_are_rejected() {
+    let memory = || Store::builder().in_memory().name("n1");
+    for (builder, expected) in [
+        (Store::builder(), "data_dir()"),
+        (memory().data_dir("data"), "data_dir()"),
+        (memory().join(), "need cluster()"),
+        (memory().memory_budget(1), "64 MiB"),
+        (memory().election_timeout(Duration::ZERO), "election timeout"),
+        (memory().cluster([("n2", "http://127.0.0.1:1")]), "\"n1\""),
+        (memory().cluster([("n1", "127.0.0.1")]), "invalid"),
+        (memory().cluster([("n1", "https://127.0.0.1:1")]), "peer_tls()"),
+        (memory().cluster([("n1", "http://example.com:1")]), "listen_peer_url()"),
+        (memory().cluster([("n1", "http://127.0.0.1:1"), ("n1", "http://127.0.0.1:2")]), "duplicate"),
+    ] {
+        let error = builder.start().await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::InvalidArgument, "{error}");
+        assert!(error.to_string().contains(expected), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn dropping_the_store_releases_its_directory_and_its_port() {
+    let directory = tempfile::tempdir().unwrap();
+    let builder = Store::builder().name("n1").data_dir(directory.path().join("data")).cluster([("n1", peer_url("http"))]);
+    let mut watches = Vec::new();
+    for round in 0..3 {
+        let store = builder.clone().start().await.unwrap();
+        // A watch that outlives the store must not keep the database open.
+        let mut changes = store.watch("round");
+        store.put("round", round.to_string()).await.unwrap();
+        changes.next().await.unwrap().unwrap();
+        watches.push(changes);
+        assert_eq!(store.get("round").await.unwrap().unwrap().version, round + 1);
+    }
+    for mut changes in watches {
+        assert_eq!(kind(changes.next().await.unwrap()), ErrorKind::Stopped);
+    }
+}
+
+#[tokio::test]
+async fn a_directory_in_use_is_rejected() {
+    let directory = tempfile::tempdir().unwrap();
+    let builder = Store::builder().data_dir(directory.path().join("data"));
+    let store = builder.clone().start().await.unwrap();
+    assert_eq!(kind(builder.clone().start().await), ErrorKind::Io);
+    store.put("a", "1").await.unwrap();
+
+    // Shutdown releases the directory although the handle still exists.
+    store.shutdown().await;
+    let restarted = builder.start().await.unwrap();
+    assert_eq!(value(&restarted, "a").await.unwrap(), "1");
+    assert_eq!(kind(store.put("a", "2").await), ErrorKind::Stopped);
+    assert_eq!(store.stopped().await.kind(), ErrorKind::Stopped);
+}
+
+#[tokio::test]
+async fn a_cancelled_start_releases_its_port() {
+    let url = peer_url("http");
+    let address = url.trim_start_matches("http://");
+    let members = [("n1", url.clone()), ("n2", peer_url("http"))];
+    let start = tokio::spawn(Store::builder().name("n1").in_memory().cluster(members).start());
+    eventually_async("the peer port to open", async || tokio::net::TcpStream::connect(address).await).await;
+    start.abort();
+    eventually_async("the peer port to close", async || TcpListener::bind(address)).await;
+}
+
+#[tokio::test]
+async fn a_snapshot_restores_keys_and_history() {
+    let directory = tempfile::tempdir().unwrap();
+    let snapshot = directory.path().join("backup.snapshot");
+    let store = in_memory().await;
+    let old = store.put("color", "red").await.unwrap();
+    let new = store.put("color", "blue").await.unwrap();
+    assert_eq!(store.save_snapshot(&snapshot).await.unwrap(), new);
+
+    let builder = Store::builder().data_dir(directory.path().join("restored"));
+    let restored = builder.clone().restore(&snapshot).await.unwrap().start().await.unwrap();
+    assert_eq!(value(&restored, "color").await.unwrap(), "blue");
+    assert_eq!(restored.range("color").at(old).await.unwrap().kvs[0].value, "red");
+    restored.shutdown().await;
+    assert_eq!(kind(builder.restore(&snapshot).await), ErrorKind::Io, "existing data is never overwritten");
+}
+
+#[tokio::test]
+async fn the_store_installs_no_global_logger() {
+    let _store = in_memory().await;
+    assert!(!tracing::dispatcher::has_been_set());
+    assert_eq!(tracing::level_filters::STATIC_MAX_LEVEL, tracing::Level::TRACE);
+}
