@@ -1,15 +1,13 @@
-//! A Holdfast node: everything with a socket, a timer or a task.
+//! The Holdfast server: serves etcd's API and the Kubernetes API from a replicated store.
 //!
-//! The services reach the rest of the node only through [`holdfast_store::raft::node::Node`]. Only `raft/` uses openraft, only `store` uses
-//! RocksDB, and only `etcd/error.rs` holds etcd's error texts.
+//! [`cli`] parses the command line into a [`Config`], and [`start()`] runs a node with it.
 
-pub mod commands;
+pub mod cli;
 pub mod config;
 pub mod logging;
 pub mod resource;
 mod signals;
 pub mod start;
-mod text;
 
 pub use config::Config;
 pub use start::{Running, start};

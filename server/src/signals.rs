@@ -1,4 +1,4 @@
-//! What tells a process to end.
+//! Shutdown signals.
 
 use std::future;
 use std::io::{self, Read as _};
@@ -6,7 +6,7 @@ use std::io::{self, Read as _};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
 
-/// The signals that end a process in order, and the end of its standard input if that counts as one.
+/// The events that trigger a graceful shutdown: SIGTERM, SIGINT and, optionally, EOF on standard input.
 pub(crate) struct Signals {
     terminate: Signal,
     interrupt: Signal,
@@ -14,12 +14,12 @@ pub(crate) struct Signals {
 }
 
 impl Signals {
-    /// From here on, these signals no longer end the process by themselves.
-    pub(crate) fn new(ends_with_stdin: bool) -> io::Result<Self> {
+    /// Installs the handlers. From now on, these signals no longer terminate the process.
+    pub(crate) fn new(watch_stdin: bool) -> io::Result<Self> {
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
-            stdin: ends_with_stdin.then(end_of_stdin).transpose()?,
+            stdin: watch_stdin.then(stdin_eof).transpose()?,
         })
     }
 
@@ -27,9 +27,9 @@ impl Signals {
     pub(crate) async fn next(&mut self) -> &'static str {
         let stdin = &mut self.stdin;
         let stdin = async {
-            if let Some(ended) = stdin {
-                // An error means that the reading thread is gone: the input has ended, too.
-                let _ = ended.await;
+            if let Some(eof) = stdin {
+                // An error means that the reader thread has exited, which also counts as EOF.
+                let _ = eof.await;
             } else {
                 future::pending().await
             }
@@ -45,8 +45,8 @@ impl Signals {
     }
 }
 
-/// Tells when standard input has ended. The thread that reads it is never joined: a read cannot be cancelled.
-fn end_of_stdin() -> io::Result<oneshot::Receiver<()>> {
+/// Returns a receiver that completes on EOF. The reader thread is never joined, because a read cannot be cancelled.
+fn stdin_eof() -> io::Result<oneshot::Receiver<()>> {
     let (sender, receiver) = oneshot::channel();
     std::thread::Builder::new()
         .name("stdin".to_owned())
@@ -61,7 +61,7 @@ fn end_of_stdin() -> io::Result<oneshot::Receiver<()>> {
                     Err(_) => break,
                 }
             }
-            // The process may be ending already.
+            // The process may already be shutting down.
             let _ = sender.send(());
         })?;
     Ok(receiver)

@@ -30,7 +30,7 @@ use holdfast_proto::etcd::etcdserverpb::{
     CompactionRequest, Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp,
     TxnRequest, WatchCancelRequest, WatchCreateRequest, WatchProgressRequest, WatchRequest,
 };
-use holdfast_server::config::Invocation;
+use holdfast_server::Config;
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::{BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Payload, StateMachine};
 use holdfast_store::auth::Caller;
@@ -237,9 +237,8 @@ fn config_files() {
     let paths = ["config.json", "config.yaml"].map(|name| dir.path().join(name));
     fuzz("config", 10_000, |input| {
         let path = &paths[input.len() % 2];
-        let arguments = ["--config-file".to_owned(), path.display().to_string()];
         std::fs::write(path, input).unwrap();
-        match Invocation::read(&arguments, &Vec::new()) {
+        match Config::load(&[("config-file", path.to_str().unwrap())], &[]) {
             Ok(_) => 0,
             Err(error) => {
                 let text = error.to_string();

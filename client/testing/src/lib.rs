@@ -9,7 +9,8 @@ use std::time::Duration;
 use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::CompactionRequest;
 use holdfast_server::Running;
-use holdfast_server::config::{Config, Invocation};
+use holdfast_server::cli::parse_config;
+use holdfast_server::config::Config;
 use holdfast_store::raft::node::Call;
 use holdfast_store::types::CallError;
 
@@ -130,14 +131,11 @@ impl Drop for Server {
 }
 
 fn config() -> Config {
-    let flags = FLAGS.map(str::to_owned);
-    let Ok(Invocation::Run(mut config)) = Invocation::read(&flags, &Vec::new()) else {
-        unreachable!("the flags are valid");
-    };
+    let mut config = parse_config(FLAGS, &[]).expect("the flags are valid");
     config.store.is_in_memory = true;
     // There are no other members.
     config.store.listen_peer_urls.clear();
-    *config
+    config
 }
 
 /// Blocks on a future, using a dedicated thread and runtime. The caller's thread may belong to a runtime, where

@@ -1,62 +1,62 @@
-//! Reads the flags of the resource API that kube-apiserver has, too: users, rights, admission and the audit log.
+//! The flags shared with kube-apiserver: authentication, authorization, admission and audit.
 
 use std::net::Ipv4Addr;
 
 use serde_json::json;
 
-use super::parse::Values;
-use super::{ConfigError, optional};
+use super::values::Values;
+use super::{ConfigError, optional_path};
 use crate::resource::Network;
 use crate::resource::access::{AuditSettings, Mode, Plugin, Proxy, Settings};
 
-/// The plugins of kube-apiserver that Holdfast does not have. They are off, so they can be switched off.
-const LACKING: &str = "AlwaysAdmit NamespaceAutoProvision NamespaceExists LimitPodHardAntiAffinityTopology TaintNodesByCondition \
+/// kube-apiserver's admission plugins that Holdfast does not implement. Disabling them is accepted.
+const UNIMPLEMENTED_PLUGINS: &str = "AlwaysAdmit NamespaceAutoProvision NamespaceExists LimitPodHardAntiAffinityTopology TaintNodesByCondition \
     AlwaysPullImages ImagePolicyWebhook PodSecurity PodNodeSelector PodTolerationRestriction EventRateLimit \
     ExtendedResourceToleration DefaultStorageClass PodGroupProtection OwnerReferencesPermissionEnforcement \
     PersistentVolumeClaimResize RuntimeClass DefaultIngressClass DenyServiceExternalIPs PodTopologyLabels \
     NodeDeclaredFeatureValidator PodResizeValidator MutatingAdmissionPolicy MutatingAdmissionWebhook ValidatingAdmissionPolicy \
     ValidatingAdmissionWebhook AlwaysDeny";
 
-/// The one that cannot be switched off.
-const LASTING: &str = "NamespaceLifecycle";
+/// The admission plugin that cannot be disabled.
+const ALWAYS_ON_PLUGIN: &str = "NamespaceLifecycle";
 
-fn bad(values: &Values, flag: &str, value: &str, expected: &str) -> ConfigError {
-    ConfigError::BadValue {
-        place: values.place(flag),
+fn invalid_value(values: &Values, flag: &str, value: &str, expected: &str) -> ConfigError {
+    ConfigError::InvalidValue {
+        origin: values.origin(flag),
         value: value.to_owned(),
         expected: expected.to_owned(),
     }
 }
 
-fn require(is_so: bool, text: &str) -> Result<(), ConfigError> {
-    is_so
+fn require(condition: bool, message: &str) -> Result<(), ConfigError> {
+    condition
         .then_some(())
-        .ok_or_else(|| ConfigError::Invalid(text.to_owned()))
+        .ok_or_else(|| ConfigError::Invalid(message.to_owned()))
 }
 
 pub(super) fn access(values: &Values) -> Result<Settings, ConfigError> {
-    let path = |flag| optional(values.text(flag));
+    let path = |flag| optional_path(values.string(flag));
     let issuers = values.list("service-account-issuer");
     require(
         !issuers.is_empty(),
         "--service-account-issuer must name an issuer",
     )?;
-    let longest = values
+    let max_expiration = values
         .duration("service-account-max-token-expiration")
         .as_secs();
     require(
-        longest == 0 || longest >= 3600,
+        max_expiration == 0 || max_expiration >= 3600,
         "--service-account-max-token-expiration must be at least 1h",
     )?;
     let modes = modes(values)?;
     let authorization_webhook = path("authorization-webhook-config-file");
     require(
         modes.contains(&Mode::Webhook) == authorization_webhook.is_some(),
-        "--authorization-mode=Webhook and --authorization-webhook-config-file need each other",
+        "--authorization-mode=Webhook and --authorization-webhook-config-file must be set together",
     )?;
     require(
         path("audit-policy-file").is_none() || path("audit-log-path").is_some(),
-        "--audit-policy-file needs --audit-log-path: a file, or - for the standard output",
+        "--audit-policy-file requires --audit-log-path: a file, or - for standard output",
     )?;
     Ok(Settings {
         has_anonymous: values.boolean("anonymous-auth"),
@@ -81,8 +81,10 @@ pub(super) fn access(values: &Values) -> Result<Settings, ConfigError> {
             .into_iter()
             .map(Into::into)
             .collect(),
-        keys_url: values.text("service-account-jwks-uri").to_owned(),
-        longest_token: i64::try_from(longest).ok().filter(|seconds| *seconds > 0),
+        keys_url: values.string("service-account-jwks-uri").to_owned(),
+        longest_token: i64::try_from(max_expiration)
+            .ok()
+            .filter(|seconds| *seconds > 0),
         extends_tokens: values.boolean("service-account-extend-token-expiration"),
         authentication: path("authentication-config"),
         oidc: oidc(values)?.map(|settings| (settings, path("oidc-ca-file"))),
@@ -110,7 +112,7 @@ fn modes(values: &Values) -> Result<Vec<Mode>, ConfigError> {
         "Node" => Ok(Mode::Node),
         "RBAC" => Ok(Mode::Rbac),
         "Webhook" => Ok(Mode::Webhook),
-        _ => Err(bad(
+        _ => Err(invalid_value(
             values,
             "authorization-mode",
             name,
@@ -125,16 +127,21 @@ fn modes(values: &Values) -> Result<Vec<Mode>, ConfigError> {
     names.iter().map(mode).collect()
 }
 
-/// A plugin that Holdfast lacks cannot be switched on: its user would rely on it.
+/// Returns the disabled admission plugins. Enabling an unimplemented one is an error, because the user relies on it.
 fn disabled(values: &Values) -> Result<Vec<Plugin>, ConfigError> {
     let names = Plugin::ALL.map(|plugin| format!("{plugin:?}"));
-    let expected = format!("a plugin that Holdfast has: {}", names.join(", "));
+    let expected = format!("a supported plugin: {}", names.join(", "));
     let enabled = values.list("enable-admission-plugins");
     if let Some(name) = enabled
         .iter()
-        .find(|name| *name != LASTING && !names.contains(name))
+        .find(|name| *name != ALWAYS_ON_PLUGIN && !names.contains(name))
     {
-        return Err(bad(values, "enable-admission-plugins", name, &expected));
+        return Err(invalid_value(
+            values,
+            "enable-admission-plugins",
+            name,
+            &expected,
+        ));
     }
     let mut disabled = Vec::new();
     for name in values.list("disable-admission-plugins") {
@@ -142,32 +149,41 @@ fn disabled(values: &Values) -> Result<Vec<Plugin>, ConfigError> {
             !enabled.contains(&name),
             &format!("the admission plugin {name} is both enabled and disabled"),
         )?;
-        match names.iter().position(|one| *one == name) {
-            Some(place) => disabled.push(Plugin::ALL[place]),
-            None if LACKING.split_whitespace().any(|one| one == name) => {}
-            None => return Err(bad(values, "disable-admission-plugins", &name, &expected)),
+        match names.iter().position(|plugin| *plugin == name) {
+            Some(index) => disabled.push(Plugin::ALL[index]),
+            None if UNIMPLEMENTED_PLUGINS
+                .split_whitespace()
+                .any(|plugin| plugin == name) => {}
+            None => {
+                return Err(invalid_value(
+                    values,
+                    "disable-admission-plugins",
+                    &name,
+                    &expected,
+                ));
+            }
         }
     }
     Ok(disabled)
 }
 
-/// The flags `--oidc-*`, as one entry of `--authentication-config`.
+/// Converts the `--oidc-*` flags to one entry of `--authentication-config`.
 fn oidc(
     values: &Values,
 ) -> Result<Option<holdfast_machinery::auth::claims::Settings>, ConfigError> {
     let (url, client) = (
-        values.text("oidc-issuer-url"),
-        values.text("oidc-client-id"),
+        values.string("oidc-issuer-url"),
+        values.string("oidc-client-id"),
     );
     require(
         url.is_empty() == client.is_empty(),
-        "--oidc-issuer-url and --oidc-client-id need each other",
+        "--oidc-issuer-url and --oidc-client-id must be set together",
     )?;
     if url.is_empty() {
         return Ok(None);
     }
-    let claim = values.text("oidc-username-claim");
-    let prefix = match values.text("oidc-username-prefix") {
+    let claim = values.string("oidc-username-claim");
+    let prefix = match values.string("oidc-username-prefix") {
         "" if claim != "email" => format!("{url}#"),
         "-" => String::new(),
         prefix => prefix.to_owned(),
@@ -176,7 +192,7 @@ fn oidc(
     for pair in values.list("oidc-required-claim") {
         let (claim, value) = pair
             .split_once('=')
-            .ok_or_else(|| bad(values, "oidc-required-claim", &pair, "claim=value"))?;
+            .ok_or_else(|| invalid_value(values, "oidc-required-claim", &pair, "claim=value"))?;
         rules.push(json!({ "claim": claim, "requiredValue": value }));
     }
     let settings = json!({
@@ -184,19 +200,19 @@ fn oidc(
         "claimValidationRules": rules,
         "claimMappings": {
             "username": { "claim": claim, "prefix": prefix },
-            "groups": { "claim": values.text("oidc-groups-claim"), "prefix": values.text("oidc-groups-prefix") },
+            "groups": { "claim": values.string("oidc-groups-claim"), "prefix": values.string("oidc-groups-prefix") },
         },
     });
     serde_json::from_value(settings).map_err(|error| ConfigError::Invalid(error.to_string()))
 }
 
 pub(super) fn services(values: &Values) -> Result<Network, ConfigError> {
-    let text = values.text("service-cluster-ip-range");
+    let text = values.string("service-cluster-ip-range");
     let network = text.split_once('/').and_then(|(address, bits)| {
         Network::new(address.parse::<Ipv4Addr>().ok()?, bits.parse().ok()?)
     });
     network.ok_or_else(|| {
-        bad(
+        invalid_value(
             values,
             "service-cluster-ip-range",
             text,

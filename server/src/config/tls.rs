@@ -1,4 +1,4 @@
-//! The flags for certificates: those of client ports, those of peers, and those of commands that connect to a node.
+//! The TLS flags of the client and peer listeners.
 
 use std::path::Path;
 
@@ -6,104 +6,87 @@ use holdfast_net::tls::{Allowed, Clients, Identity, Making, Protocol, Settings};
 use holdfast_net::url;
 use holdfast_net::url::ListenUrl;
 
-use super::{ConfigError, Note, Values, optional};
+use super::{ConfigError, ConfigWarning, Values, optional_path};
 
-/// Whose connections the flags are about.
-pub(super) struct Side<'a> {
+/// The client listeners or the peer listeners.
+pub(super) struct Listeners<'a> {
     pub(super) is_peer: bool,
-    /// Where the node listens.
+    /// The listen URLs.
     pub(super) urls: Vec<&'a ListenUrl>,
-    /// The addresses of this node that others are told.
-    pub(super) own: &'a [String],
-    /// Whether others are known that can be reached with TLS only.
-    pub(super) has_secure_others: bool,
+    /// The advertised URLs.
+    pub(super) advertised: &'a [String],
+    /// Whether any known peer has an https URL.
+    pub(super) has_https_peers: bool,
 }
 
-/// The versions and ciphers that flags choose, for clients and peers alike.
-pub(super) fn protocol(values: &Values, notes: &mut Vec<Note>) -> Result<Protocol, ConfigError> {
-    let oldest = values.text("tls-min-version");
-    let newest = values.text("tls-max-version");
-    let chosen = Protocol::new(oldest, newest, &values.list("cipher-suites"));
+/// Returns the TLS versions and cipher suites, which apply to both clients and peers.
+pub(super) fn protocol(
+    values: &Values,
+    warnings: &mut Vec<ConfigWarning>,
+) -> Result<Protocol, ConfigError> {
+    let min = values.string("tls-min-version");
+    let max = values.string("tls-max-version");
+    let chosen = Protocol::new(min, max, &values.list("cipher-suites"));
     let (protocol, weak) = chosen.map_err(ConfigError::Invalid)?;
-    notes.extend(weak.into_iter().map(Note::WeakCipher));
+    warnings.extend(weak.into_iter().map(ConfigWarning::WeakCipher));
     Ok(protocol)
 }
 
-/// What a command needs to connect with TLS, from etcdctl's flags; none if it connects without.
-pub(super) fn command(
-    values: &Values,
-    endpoints: &[String],
-) -> Result<Option<Settings>, ConfigError> {
-    let settings = Settings {
-        client_identity: identity(values, "cert", "key")?,
-        authorities: optional(values.text("cacert")),
-        ..Settings::default()
-    };
-    let is_needed = endpoints.iter().any(|url| url.starts_with("https:"));
-    Ok(is_needed.then_some(settings))
-}
-
-/// Whether a command was given certificates: then addresses without a scheme use TLS, as with etcdctl.
-pub(super) fn has_certificates(values: &Values) -> bool {
-    let flags = ["cacert", "cert", "key"];
-    flags.iter().any(|flag| !values.text(flag).is_empty())
-}
-
-/// The files of a certificate and its key; both flags are set, or neither.
+/// Returns the paths of a certificate and its key. Both flags must be set, or neither.
 fn identity(
     values: &Values,
     certificate: &str,
     key: &str,
 ) -> Result<Option<Identity>, ConfigError> {
     let files = (
-        optional(values.text(certificate)),
-        optional(values.text(key)),
+        optional_path(values.string(certificate)),
+        optional_path(values.string(key)),
     );
     match files {
         (Some(certificate), Some(key)) => Ok(Some(Identity { certificate, key })),
         (None, None) => Ok(None),
         _ => Err(ConfigError::Invalid(format!(
-            "--{certificate} and --{key} belong together: set both or neither"
+            "--{certificate} and --{key} must be set together"
         ))),
     }
 }
 
-impl Side<'_> {
-    /// What the flags say; none if no connection uses TLS.
-    pub(super) fn read(
+impl Listeners<'_> {
+    /// Returns the TLS settings, or `None` if no connection uses TLS.
+    pub(super) fn settings(
         &self,
         values: &Values,
         data_dir: &Path,
         protocol: &Protocol,
-        notes: &mut Vec<Note>,
+        warnings: &mut Vec<ConfigWarning>,
     ) -> Result<Option<Settings>, ConfigError> {
-        // etcd's names do not all begin alike.
+        // Some of etcd's client flags have the prefix `client-`, and others have none.
         let (prefix, name) = match self.is_peer {
             true => ("peer-", "peer"),
             false => ("", "client"),
         };
         let flag = |rest: &str| format!("{prefix}{rest}");
-        let of_others = |rest: &str| format!("{name}-{rest}");
+        let named_flag = |rest: &str| format!("{name}-{rest}");
 
-        let given = identity(values, &flag("cert-file"), &flag("key-file"))?;
+        let configured = identity(values, &flag("cert-file"), &flag("key-file"))?;
         let client_identity =
             identity(values, &flag("client-cert-file"), &flag("client-key-file"))?;
-        let authorities = optional(values.text(&flag("trusted-ca-file")));
-        let asks_clients = values.boolean(&flag("client-cert-auth"));
-        let makes = values.boolean(&flag("auto-tls"));
-        if makes && given.is_some() {
-            notes.push(Note::NoEffect(values.place(&flag("auto-tls"))));
+        let authorities = optional_path(values.string(&flag("trusted-ca-file")));
+        let client_cert_auth = values.boolean(&flag("client-cert-auth"));
+        let auto_tls = values.boolean(&flag("auto-tls"));
+        if auto_tls && configured.is_some() {
+            warnings.push(ConfigWarning::NoEffect(values.origin(&flag("auto-tls"))));
         }
-        let is_made = makes && given.is_none();
-        if is_made && self.is_peer && (asks_clients || authorities.is_some()) {
+        let is_self_signed = auto_tls && configured.is_none();
+        if is_self_signed && self.is_peer && (client_cert_auth || authorities.is_some()) {
             return Err(ConfigError::Invalid(
-                "--peer-auto-tls lets each member make a certificate that no authority has signed, so members cannot \
-                 check each other: set --peer-cert-file and --peer-key-file instead, or leave out \
-                 --peer-client-cert-auth and --peer-trusted-ca-file"
+                "--peer-auto-tls generates self-signed certificates, so peers cannot verify each other: set \
+                 --peer-cert-file and --peer-key-file instead, or omit --peer-client-cert-auth and \
+                 --peer-trusted-ca-file"
                     .to_owned(),
             ));
         }
-        let has_identity = given.is_some() || is_made;
+        let has_identity = configured.is_some() || is_self_signed;
         for url in &self.urls {
             if url.is_secure() && !has_identity {
                 return Err(ConfigError::Invalid(format!(
@@ -111,38 +94,38 @@ impl Side<'_> {
                      HTTPS scheme"
                 )));
             }
-            if !url.is_secure() && (has_identity || asks_clients) {
-                notes.push(Note::WithoutTls(url.to_string()));
+            if !url.is_secure() && (has_identity || client_cert_auth) {
+                warnings.push(ConfigWarning::WithoutTls(url.to_string()));
             }
         }
-        let is_told = self.own.iter().any(|url| url.starts_with("https:"));
-        if !has_identity && authorities.is_none() && !is_told && !self.has_secure_others {
+        let advertises_https = self.advertised.iter().any(|url| url.starts_with("https:"));
+        if !has_identity && authorities.is_none() && !advertises_https && !self.has_https_peers {
             return Ok(None);
         }
 
-        let names = values.list(&of_others("cert-allowed-cn"));
-        let hosts = values.list(&of_others("cert-allowed-hostname"));
+        let names = values.list(&named_flag("cert-allowed-cn"));
+        let hosts = values.list(&named_flag("cert-allowed-hostname"));
         let allowed = match (names.is_empty(), hosts.is_empty()) {
             (true, true) => Allowed::All,
             (false, true) => Allowed::CommonNames(names),
             (true, false) => Allowed::Hosts(hosts),
             (false, false) => {
                 return Err(ConfigError::Invalid(format!(
-                    "--{name}-cert-allowed-cn and --{name}-cert-allowed-hostname exclude each other: set one of them"
+                    "--{name}-cert-allowed-cn and --{name}-cert-allowed-hostname are mutually exclusive"
                 )));
             }
         };
-        let folder = data_dir.join("fixtures").join(name);
-        let made = is_made.then(|| Identity {
-            certificate: folder.join("cert.pem"),
-            key: folder.join("key.pem"),
+        let dir = data_dir.join("fixtures").join(name);
+        let self_signed = is_self_signed.then(|| Identity {
+            certificate: dir.join("cert.pem"),
+            key: dir.join("key.pem"),
         });
-        // As in etcd, an authority is enough to make certificates a must. So is a list of those that are allowed.
-        let is_required = asks_clients || authorities.is_some() || allowed != Allowed::All;
+        // As in etcd, a trusted CA makes client certificates mandatory. So does an allow list.
+        let is_required = client_cert_auth || authorities.is_some() || allowed != Allowed::All;
         Ok(Some(Settings {
-            identity: given.or(made),
+            identity: configured.or(self_signed),
             client_identity,
-            making: is_made.then(|| Making {
+            making: is_self_signed.then(|| Making {
                 hosts: self.hosts(),
                 years: values.number::<u32>("self-signed-cert-validity").max(1),
             }),
@@ -151,9 +134,9 @@ impl Side<'_> {
                 true => Clients::Required,
                 false => Clients::Unasked,
             },
-            names_users: asks_clients && !self.is_peer,
-            trusts_any_server: is_made,
-            revoked: optional(values.text(&of_others("crl-file"))),
+            names_users: client_cert_auth && !self.is_peer,
+            trusts_any_server: is_self_signed,
+            revoked: optional_path(values.string(&named_flag("crl-file"))),
             allowed,
             protocol: protocol.clone(),
             is_between_members: self.is_peer,
@@ -161,14 +144,17 @@ impl Side<'_> {
         }))
     }
 
-    /// The names and addresses of this machine.
+    /// Returns the SANs of a self-signed certificate.
     fn hosts(&self) -> Vec<String> {
         let bound = self.urls.iter().map(|url| url.address().ip());
         let bound = bound.filter(|ip| !ip.is_unspecified());
-        let told = self.own.iter().filter_map(|url| url::host_of(url).ok());
+        let advertised = self
+            .advertised
+            .iter()
+            .filter_map(|url| url::host_of(url).ok());
         let mut hosts: Vec<_> = bound
             .map(|ip| ip.to_string())
-            .chain(told.map(|(host, _)| host.to_owned()))
+            .chain(advertised.map(|(host, _)| host.to_owned()))
             .chain(["localhost", "127.0.0.1"].map(str::to_owned))
             .collect();
         hosts.sort();

@@ -1,9 +1,9 @@
-//! The log: one line per event in the shape of etcd's, so that tools for etcd's log can read this one.
+//! Logging: one line per event in etcd's format, so that tools for etcd's logs work.
 //!
-//! Events are filtered when their call site is first met, so a line below the level costs a load and a compare.
-//! Libraries are quieter than the node: their info lines become debug lines, and their debug lines are dropped.
+//! The filter result is cached per callsite, so a disabled event costs a load and a compare. Events of dependencies are
+//! demoted: info becomes debug, and debug is dropped.
 //!
-//! Whoever logs never waits for an output (`queue.rs`). So before the process ends, [`flush`] must be called.
+//! Logging never blocks on an output (see `queue.rs`), so [`flush`] must be called before the process exits.
 
 mod queue;
 
@@ -27,30 +27,30 @@ use tracing_subscriber::registry::LookupSpan;
 
 pub(crate) use self::queue::Queue;
 
-/// How many bytes of lines may wait for an output.
+/// The queue capacity of each output.
 const QUEUE_BYTES: usize = 1 << 20;
 
-/// How long the end of the process may wait for an output that stalls.
+/// How long [`flush`] waits for a stalled output.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// One queue for each output of this process.
 static QUEUES: OnceLock<Vec<Arc<Queue>>> = OnceLock::new();
 
-/// The target of events that end the process; their level reads `fatal`.
+/// The target of events that terminate the process. They are logged with the level `fatal`.
 pub const FATAL: &str = "holdfast::fatal";
 
-/// What is logged, how and where.
+/// The log level, format and outputs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// The least important level to log.
+    /// The minimum level to log.
     pub level: LevelFilter,
-    /// The form of a line.
+    /// The line format.
     pub format: Format,
-    /// Where lines go.
+    /// The destinations.
     pub outputs: Vec<Output>,
 }
 
-/// The form of a line.
+/// The format of a log line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
     /// One JSON object.
@@ -59,7 +59,7 @@ pub enum Format {
     Console,
 }
 
-/// Where lines go.
+/// A log destination.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
     /// Standard error.
@@ -81,12 +81,12 @@ impl Default for Options {
 }
 
 impl Options {
-    /// Reads the values of etcd's flags.
+    /// Creates options from the values of etcd's flags.
     pub fn new(level: &str, format: &str, outputs: &[String]) -> Self {
         let level = match level {
             "debug" => LevelFilter::DEBUG,
             "warn" => LevelFilter::WARN,
-            // An event that ends the process is logged as an error, so these three levels are the same.
+            // Fatal events are logged at error level, so these three levels are equivalent.
             "error" | "panic" | "fatal" => LevelFilter::ERROR,
             _ => LevelFilter::INFO,
         };
@@ -113,7 +113,7 @@ impl Options {
     }
 }
 
-/// Starts logging for the whole process. Fails if a file cannot be opened or logging has been started before.
+/// Installs the global logger. Fails if a file cannot be opened or a logger is already installed.
 pub fn start(options: &Options) -> io::Result<()> {
     let mut writers: Vec<Box<dyn Write + Send>> = Vec::new();
     for output in &options.outputs {
@@ -135,7 +135,7 @@ pub fn start(options: &Options) -> io::Result<()> {
     let subscriber = subscriber(options.level, options.format, queues.clone());
     tracing::subscriber::set_global_default(subscriber).map_err(io::Error::other)?;
     QUEUES.get_or_init(|| queues);
-    // A panic may end the process. What was logged before it must come out, too.
+    // A panic may abort the process, so flush the earlier lines first.
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         flush();
@@ -144,11 +144,11 @@ pub fn start(options: &Options) -> io::Result<()> {
     Ok(())
 }
 
-/// Waits until everything that was logged is written, for a moment at most. To be called before the process ends.
+/// Waits, with a short timeout, until all queued lines are written. Call it before the process exits.
 pub fn flush() {
-    let until = Instant::now() + FLUSH_TIMEOUT;
+    let deadline = Instant::now() + FLUSH_TIMEOUT;
     for queue in QUEUES.get().into_iter().flatten() {
-        queue.flush(until);
+        queue.flush(deadline);
     }
 }
 
@@ -157,15 +157,14 @@ fn start_queues(
     format: Format,
     outputs: Vec<Box<dyn Write + Send>>,
 ) -> io::Result<Vec<Arc<Queue>>> {
-    let gap = move |lost: u64| {
+    let gap_marker = move |lost: u64| {
         let record = Record {
-            message: "lines are missing here: the log could not be written, or not fast enough"
-                .to_owned(),
+            message: "dropped log lines because the output failed or was too slow".to_owned(),
             fields: vec![("lost", lost.into())],
         };
-        record.line(format, "warn", concat!("server/logging.rs:", line!()))
+        record.line(format, "warn", concat!("logging/mod.rs:", line!()))
     };
-    let start = |output| Queue::start("process-log", QUEUE_BYTES, output, gap);
+    let start = |output| Queue::start("process-log", QUEUE_BYTES, output, gap_marker);
     outputs.into_iter().map(start).collect()
 }
 
@@ -243,13 +242,13 @@ where
         event.record(&mut record);
         let mut line = record.line(*self, level_name(metadata), &caller(metadata));
         if metadata.target().starts_with("openraft") {
-            line = with_ids(&line);
+            line = hex_member_ids(&line);
         }
         writer.write_str(&line)
     }
 }
 
-/// The level an event is logged at; none if it never is.
+/// Returns the effective level of an event, or `None` if it is never logged.
 fn level_of(metadata: &Metadata<'_>) -> Option<Level> {
     let crate_name = metadata.target().split("::").next().unwrap_or_default();
     let is_own = crate_name.starts_with("holdfast");
@@ -261,21 +260,21 @@ fn level_of(metadata: &Metadata<'_>) -> Option<Level> {
     }
 }
 
-/// A line of openraft with the ids of members in hexadecimal, as they are everywhere else. openraft writes them in
-/// decimal; no other number is that long.
-fn with_ids(line: &str) -> String {
-    const LEAST: usize = 16;
+/// Rewrites the member IDs in an openraft line from decimal to hexadecimal, the format used everywhere else. They are
+/// recognized by their length.
+fn hex_member_ids(line: &str) -> String {
+    const MIN_DIGITS: usize = 16;
     let mut written = String::with_capacity(line.len());
     let mut rest = line;
-    while let Some(start) = rest.find(|letter: char| letter.is_ascii_digit()) {
+    while let Some(start) = rest.find(|c: char| c.is_ascii_digit()) {
         let (before, number) = rest.split_at(start);
         written.push_str(before);
-        let end = number.find(|letter: char| !letter.is_ascii_digit());
+        let end = number.find(|c: char| !c.is_ascii_digit());
         let (digits, after) = number.split_at(end.unwrap_or(number.len()));
         // A JSON number must stay a number.
-        let is_text = !before.ends_with("\":");
+        let is_in_string = !before.ends_with("\":");
         match digits.parse::<u64>() {
-            Ok(id) if digits.len() >= LEAST && is_text => {
+            Ok(id) if digits.len() >= MIN_DIGITS && is_in_string => {
                 let _ = write!(written, "{id:x}");
             }
             _ => written.push_str(digits),
@@ -296,7 +295,7 @@ fn level_name(metadata: &Metadata<'_>) -> &'static str {
     }
 }
 
-/// The source location as etcd shows it: the last two path components, not counting `src`.
+/// Formats the source location as etcd does: the last two path components, ignoring `src`.
 fn caller(metadata: &Metadata<'_>) -> String {
     let path = metadata.file().unwrap_or("unknown");
     let mut parts = path.rsplit('/').filter(|part| *part != "src");
@@ -402,7 +401,7 @@ mod tests {
     }
 
     impl Captured {
-        /// All lines, once the queue has brought them.
+        /// Flushes the queue and returns all lines.
         fn lines(&self, queue: &Queue) -> Vec<String> {
             queue.flush(Instant::now() + Duration::from_secs(30));
             let text = String::from_utf8(self.0.lock().clone()).unwrap();
@@ -410,7 +409,7 @@ mod tests {
         }
     }
 
-    /// A subscriber with one output, and the queue of that output.
+    /// Returns a subscriber with one output, and that output's queue.
     fn logger(
         level: LevelFilter,
         format: Format,
@@ -421,16 +420,16 @@ mod tests {
         (subscriber(level, format, queues), queue)
     }
 
-    /// The lines that `speak` logs.
-    fn logged(level: LevelFilter, format: Format, speak: impl FnOnce()) -> Vec<String> {
+    /// Returns the lines that `emit` logs.
+    fn logged(level: LevelFilter, format: Format, emit: impl FnOnce()) -> Vec<String> {
         let captured = Captured::default();
         let (logger, queue) = logger(level, format, captured.clone());
-        tracing::subscriber::with_default(logger, speak);
+        tracing::subscriber::with_default(logger, emit);
         captured.lines(&queue)
     }
 
     #[test]
-    fn an_output_that_stalls_holds_up_nobody_and_says_later_how_many_lines_it_lost() {
+    fn stalled_output_does_not_block_logging_and_dropped_lines_are_reported() {
         const LINES: usize = 5_000;
         for format in [Format::Json, Format::Console] {
             let captured = Captured::default();
@@ -438,18 +437,18 @@ mod tests {
             let (logger, queue) = logger(LevelFilter::INFO, format, captured.clone());
             let (done, is_done) = std::sync::mpsc::channel();
             std::thread::spawn(move || {
-                let speak = || {
-                    let much = "x".repeat(1_000);
+                let emit = || {
+                    let padding = "x".repeat(1_000);
                     for _ in 0..LINES {
-                        tracing::info!("{much}");
+                        tracing::info!("{padding}");
                     }
                     tracing::error!(target: FATAL, "the end");
                 };
-                tracing::subscriber::with_default(logger, speak);
+                tracing::subscriber::with_default(logger, emit);
                 done.send(())
             });
             let waited = is_done.recv_timeout(Duration::from_secs(30));
-            waited.expect("whoever logs does not wait for the output");
+            waited.expect("logging should not block on the output");
             drop(stalled);
 
             let written = captured.lines(&queue);
@@ -459,24 +458,24 @@ mod tests {
                 number.trim_end_matches('}').parse::<usize>().ok()
             };
             let gaps: Vec<usize> = written.iter().filter_map(lost).collect();
-            assert!(!gaps.is_empty(), "there is no room for all of them");
-            let came = written.len() - gaps.len();
-            assert_eq!(came + gaps.iter().sum::<usize>(), LINES + 1);
+            assert!(!gaps.is_empty(), "the queue should overflow");
+            let delivered = written.len() - gaps.len();
+            assert_eq!(delivered + gaps.iter().sum::<usize>(), LINES + 1);
         }
     }
 
-    /// An output that has room for so many bytes.
+    /// An output with limited free space.
     struct Disk(Captured, Arc<Mutex<usize>>);
 
     impl Write for Disk {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            let mut room = self.1.lock();
-            let taken = bytes.len().min(*room);
-            if taken == 0 {
+            let mut free_bytes = self.1.lock();
+            let accepted = bytes.len().min(*free_bytes);
+            if accepted == 0 {
                 return Err(io::ErrorKind::StorageFull.into());
             }
-            *room -= taken;
-            self.0.write(&bytes[..taken])
+            *free_bytes -= accepted;
+            self.0.write(&bytes[..accepted])
         }
 
         fn flush(&mut self) -> io::Result<()> {
@@ -485,25 +484,25 @@ mod tests {
     }
 
     #[test]
-    fn lines_that_did_not_fit_on_the_disk_are_counted_once_there_is_room() {
-        let (captured, room) = (Captured::default(), Arc::new(Mutex::new(10)));
-        let disk = Disk(captured.clone(), room.clone());
+    fn lines_lost_to_a_full_disk_are_reported_once_space_is_free() {
+        let (captured, free_bytes) = (Captured::default(), Arc::new(Mutex::new(10)));
+        let disk = Disk(captured.clone(), free_bytes.clone());
         let (logger, queue) = logger(LevelFilter::INFO, Format::Json, disk);
-        let speak = || {
+        let emit = || {
             for _ in 0..3 {
                 tracing::info!("too much");
             }
             captured.lines(&queue);
-            *room.lock() = 10_000;
+            *free_bytes.lock() = 10_000;
             tracing::info!("later");
         };
-        tracing::subscriber::with_default(logger, speak);
+        tracing::subscriber::with_default(logger, emit);
         let written = captured.lines(&queue);
-        let [torn, gap, later] = &written[..] else {
+        let [torn, gap_marker, later] = &written[..] else {
             panic!("{written:?}")
         };
         assert_eq!(torn.len(), 10);
-        assert!(gap.ends_with(r#""lost":3}"#), "{gap}");
+        assert!(gap_marker.ends_with(r#""lost":3}"#), "{gap_marker}");
         assert!(later.contains("later"), "{later}");
     }
 
@@ -514,9 +513,9 @@ mod tests {
             file: "wal/1.log".to_owned(),
             source: io::ErrorKind::PermissionDenied.into(),
         };
-        let told = holdfast_store::types::error_chain(&error);
-        assert!(told.starts_with("cannot read wal/1.log; "), "{told}");
-        assert!(told.ends_with(": permission denied"), "{told}");
+        let message = holdfast_store::types::error_chain(&error);
+        assert!(message.starts_with("cannot read wal/1.log; "), "{message}");
+        assert!(message.ends_with(": permission denied"), "{message}");
     }
 
     #[test]
@@ -535,7 +534,7 @@ mod tests {
         assert_eq!(parsed["is-on"], true);
         assert_eq!(parsed["took"], "5ms");
         let caller = parsed["caller"].as_str().unwrap();
-        assert!(caller.starts_with("server/logging.rs:"), "{caller}");
+        assert!(caller.starts_with("logging/mod.rs:"), "{caller}");
         let ts = parsed["ts"].as_str().unwrap();
         assert_eq!(ts.len(), "2006-01-02T15:04:05.000000Z".len());
         assert!(ts.ends_with('Z'));
@@ -555,23 +554,23 @@ mod tests {
 
     #[test]
     fn libraries_are_one_level_quieter() {
-        let speak = || {
+        let emit = || {
             tracing::debug!(target: "openraft::core", "chatter");
             tracing::debug!("a detail of the node");
             tracing::info!(target: "openraft::core", "notice");
             tracing::warn!(target: "openraft::core", "problem");
         };
-        let at_info = logged(LevelFilter::INFO, Format::Json, speak);
+        let at_info = logged(LevelFilter::INFO, Format::Json, emit);
         assert_eq!(at_info.len(), 1);
         assert!(at_info[0].contains("problem"));
-        let at_debug = logged(LevelFilter::DEBUG, Format::Json, speak);
+        let at_debug = logged(LevelFilter::DEBUG, Format::Json, emit);
         assert_eq!(at_debug.len(), 3);
         assert!(at_debug[0].starts_with(r#"{"level":"debug""#) && at_debug[0].contains("detail"));
         assert!(at_debug[1].starts_with(r#"{"level":"debug""#) && at_debug[1].contains("notice"));
     }
 
     #[test]
-    fn members_are_named_in_hexadecimal_by_libraries_too() {
+    fn member_ids_in_openraft_lines_are_hexadecimal() {
         let id = u64::MAX - 1;
         let lines = logged(LevelFilter::INFO, Format::Json, || {
             tracing::warn!(target: "openraft::core", number = id, to = %id, "{id} has 1500 entries");
@@ -586,7 +585,7 @@ mod tests {
     }
 
     #[test]
-    fn the_console_form_is_one_line_of_text() {
+    fn console_format_is_one_line_of_text() {
         let lines = logged(LevelFilter::INFO, Format::Console, || {
             tracing::info!("alone");
             tracing::info!(a = 1, b = "x", "with fields");

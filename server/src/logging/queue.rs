@@ -1,6 +1,6 @@
-//! Takes lines to an output on a thread of their own: an output that stalls holds up nobody who logs.
+//! Writes lines to an output on a dedicated thread, so that a stalled output never blocks the caller.
 //!
-//! Lines that find no room, or that the output does not take, are dropped. A line in their place says how many.
+//! Lines are dropped if the queue is full or the write fails. A gap marker in their place reports how many.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -9,134 +9,136 @@ use std::time::Instant;
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
-/// The lines on their way to one output.
+/// The bounded queue of one output.
 pub(crate) struct Queue {
-    /// How many bytes of lines may wait.
-    room: usize,
-    waiting: Mutex<Waiting>,
+    /// The capacity in bytes.
+    capacity: usize,
+    pending: Mutex<Pending>,
     changed: Condvar,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct Pending {
     lines: Vec<u8>,
-    /// How many lines were dropped after these.
+    /// The number of lines dropped after `lines`.
     dropped: u64,
-    /// The last line of the process, if it came after dropped ones.
+    /// The final line of the process, if it follows dropped lines.
     last: Vec<u8>,
-    /// Lines that waited here are being written.
+    /// Whether the writer thread is writing dequeued lines.
     is_writing: bool,
 }
 
-impl Waiting {
+impl Pending {
     fn is_empty(&self) -> bool {
         self.lines.is_empty() && self.dropped == 0
     }
 }
 
 impl Queue {
-    /// Starts the thread that writes to `output`, until the process ends. `gap` makes the line that stands for so many
-    /// dropped ones.
+    /// Starts the thread that writes to `output` until the process exits. `gap_marker` formats the line that reports a
+    /// number of dropped lines.
     pub(crate) fn start(
         name: &str,
-        room: usize,
+        capacity: usize,
         output: Box<dyn Write + Send>,
-        gap: impl Fn(u64) -> String + Send + 'static,
+        gap_marker: impl Fn(u64) -> String + Send + 'static,
     ) -> io::Result<Arc<Self>> {
         let queue = Arc::new(Self {
-            room,
-            waiting: Mutex::default(),
+            capacity,
+            pending: Mutex::default(),
             changed: Condvar::new(),
         });
         let lines = queue.clone();
         let started = thread::Builder::new()
             .name(name.to_owned())
-            .spawn(move || lines.write(output, gap));
+            .spawn(move || lines.write(output, gap_marker));
         started.map(|_| queue).map_err(|error| {
-            let text = format!("cannot start the thread that writes the log: {error}");
-            io::Error::new(error.kind(), text)
+            let message = format!("cannot start the log writer thread: {error}");
+            io::Error::new(error.kind(), message)
         })
     }
 
-    /// Adds a line, and never waits for the output. There is always room for the last line of a process.
+    /// Enqueues a line without blocking. The final line of the process (`is_last`) is accepted even if the queue is
+    /// full.
     pub(crate) fn add(&self, line: &str, is_last: bool) {
-        let mut waiting = self.waiting.lock();
-        let has_room = waiting.lines.len() + line.len() <= self.room;
-        if waiting.dropped == 0 && (has_room || is_last) {
-            waiting.lines.extend_from_slice(line.as_bytes());
+        let mut pending = self.pending.lock();
+        let fits = pending.lines.len() + line.len() <= self.capacity;
+        if pending.dropped == 0 && (fits || is_last) {
+            pending.lines.extend_from_slice(line.as_bytes());
         } else if is_last {
-            waiting.last.extend_from_slice(line.as_bytes());
+            pending.last.extend_from_slice(line.as_bytes());
         } else {
-            waiting.dropped += 1;
+            pending.dropped += 1;
         }
         self.changed.notify_all();
     }
 
-    /// Waits until everything is written, but not beyond `until`.
-    pub(crate) fn flush(&self, until: Instant) {
-        let mut waiting = self.waiting.lock();
-        let is_open = |waiting: &mut Waiting| waiting.is_writing || !waiting.is_empty();
-        self.changed.wait_while_until(&mut waiting, is_open, until);
+    /// Waits until all lines are written or the deadline passes.
+    pub(crate) fn flush(&self, deadline: Instant) {
+        let mut pending = self.pending.lock();
+        let is_busy = |pending: &mut Pending| pending.is_writing || !pending.is_empty();
+        self.changed
+            .wait_while_until(&mut pending, is_busy, deadline);
     }
 
-    fn write(&self, output: Box<dyn Write + Send>, gap: impl Fn(u64) -> String) {
+    fn write(&self, output: Box<dyn Write + Send>, gap_marker: impl Fn(u64) -> String) {
         let mut writer = Writer {
             output,
-            gap,
+            gap_marker,
             lost: 0,
             is_torn: false,
         };
         let mut lines = Vec::new();
-        let mut waiting = self.waiting.lock();
+        let mut pending = self.pending.lock();
         loop {
             self.changed
-                .wait_while(&mut waiting, |waiting| waiting.is_empty());
-            std::mem::swap(&mut waiting.lines, &mut lines);
-            let dropped = std::mem::take(&mut waiting.dropped);
-            let last = std::mem::take(&mut waiting.last);
-            waiting.is_writing = true;
-            MutexGuard::unlocked(&mut waiting, || {
+                .wait_while(&mut pending, |pending| pending.is_empty());
+            std::mem::swap(&mut pending.lines, &mut lines);
+            let dropped = std::mem::take(&mut pending.dropped);
+            let last = std::mem::take(&mut pending.last);
+            pending.is_writing = true;
+            MutexGuard::unlocked(&mut pending, || {
                 writer.write(&lines);
                 writer.lost += dropped;
                 writer.write(&last);
                 lines.clear();
             });
-            waiting.is_writing = false;
+            pending.is_writing = false;
             self.changed.notify_all();
         }
     }
 }
 
-/// An output, and what it has not taken.
+/// An output and its count of lost lines.
 struct Writer<G> {
     output: Box<dyn Write + Send>,
-    gap: G,
-    /// How many lines are missing at the end of the output, and not told there yet.
+    gap_marker: G,
+    /// The number of lost lines that no gap marker has reported yet.
     lost: u64,
-    /// The output ends in the middle of a line.
+    /// Whether the output ends in the middle of a line.
     is_torn: bool,
 }
 
 impl<G: Fn(u64) -> String> Writer<G> {
-    /// Writes whole lines, after a line that stands for the missing ones. If the output fails, these lines are missing,
-    /// too. The next try comes with the next lines.
+    /// Writes complete lines, preceded by a gap marker if needed. If the output fails, these lines are lost too, and
+    /// the marker is retried with the next lines.
     fn write(&mut self, lines: &[u8]) {
         if self.lost > 0 {
             let line_end = if self.is_torn { "\n" } else { "" };
-            let told = format!("{line_end}{}", (self.gap)(self.lost));
-            if self.put(told.as_bytes()) == 0 {
+            let marker = format!("{line_end}{}", (self.gap_marker)(self.lost));
+            if self.write_lines(marker.as_bytes()) == 0 {
                 self.lost = 0;
             }
         }
         self.lost += if self.lost == 0 {
-            self.put(lines)
+            self.write_lines(lines)
         } else {
-            count(lines)
+            count_lines(lines)
         };
     }
 
-    /// Returns how many lines the output has not taken.
-    fn put(&mut self, mut lines: &[u8]) -> u64 {
+    /// Returns the number of lines that could not be written.
+    fn write_lines(&mut self, mut lines: &[u8]) -> u64 {
         while !lines.is_empty() {
             match self.output.write(lines) {
                 Ok(written @ 1..) => {
@@ -144,16 +146,16 @@ impl<G: Fn(u64) -> String> Writer<G> {
                     lines = &lines[written..];
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                // There is no other place to report that.
+                // There is nowhere to report this error.
                 Ok(0) | Err(_) => break,
             }
         }
-        // Standard output may have kept a part for itself.
+        // Standard output is buffered.
         let _ = self.output.flush();
-        count(lines)
+        count_lines(lines)
     }
 }
 
-fn count(lines: &[u8]) -> u64 {
+fn count_lines(lines: &[u8]) -> u64 {
     lines.iter().filter(|&&byte| byte == b'\n').count() as u64
 }

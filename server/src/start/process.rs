@@ -13,7 +13,7 @@ use holdfast_store::version::{ETCD_VERSION, HOLDFAST_VERSION};
 use tokio::runtime::Handle;
 
 use super::{API, CLIENTS, HTTP, METRICS, Running, StartError, notify, quarantine, start};
-use crate::config::{Config, Note};
+use crate::config::{Config, ConfigWarning};
 use crate::logging;
 use crate::resource::KUBECONFIG;
 use crate::signals::Signals;
@@ -194,32 +194,32 @@ fn announce(config: &Config) {
         client_shards = config.client_shards,
         "starting"
     );
-    for note in &config.notes {
+    for note in &config.warnings {
         match note {
-            Note::NoEffect(place) => {
+            ConfigWarning::NoEffect(place) => {
                 tracing::warn!(
                     setting = place,
                     "this setting is accepted but has no effect"
                 );
             }
-            Note::UnknownVariable(variable) => {
+            ConfigWarning::UnknownVariable(variable) => {
                 tracing::warn!(variable, "unrecognized environment variable");
             }
-            Note::ShadowedVariable(variable) => {
+            ConfigWarning::ShadowedVariable(variable) => {
                 tracing::info!(
                     variable,
                     "this variable is set, but the flag is set, too, and overrides it"
                 );
             }
-            Note::WithoutTls(url) => tracing::warn!(
+            ConfigWarning::WithoutTls(url) => tracing::warn!(
                 url,
                 "scheme is http or unix although there are certificates: connections to this address are not encrypted, \
                  and clients need no certificate there"
             ),
-            Note::WeakCipher(suite) => {
+            ConfigWarning::WeakCipher(suite) => {
                 tracing::warn!(suite, "this cipher suite is not safe, and is not offered");
             }
-            Note::OnlyFileCounts(path) => tracing::warn!(
+            ConfigWarning::ConfigFileOverrides(path) => tracing::warn!(
                 path = %path.display(),
                 "a config file is given: all other flags and variables are ignored"
             ),

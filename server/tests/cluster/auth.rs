@@ -71,7 +71,7 @@ async fn tokens_and_permissions_are_valid_on_every_member_immediately() {
     let mut status = Command::new(env!("CARGO_BIN_EXE_holdfast-tested"));
     status.args(["status", "--endpoints", &cluster.node(0).endpoint]);
     let output = String::from_utf8(status.output().unwrap().stdout).unwrap();
-    assert!(output.contains("answers only users"), "{output}");
+    assert!(output.contains("requires authentication"), "{output}");
 
     let root = clients[0].log_in("root", "pw").await.unwrap();
     for round in 0..30 {

@@ -173,7 +173,7 @@ fn three_nodes_start_one_is_killed_and_restarted_and_all_stop() {
     let base_port = holdfast_testkit::free_base_port();
     let mut dev = Dev::start(dir.path(), base_port, &[]);
     dev.wait_for("etcdctl --endpoints=127.0.0.1:");
-    dev.wait_for("All nodes answer;");
+    dev.wait_for("All nodes are ready;");
     let (code, report) = dev.status();
     assert_eq!(roles(&report), ["follower", "follower", "leader"]);
     assert_eq!((code, &report["healthy"]), (Some(0), &Value::Bool(true)));
@@ -190,7 +190,7 @@ fn three_nodes_start_one_is_killed_and_restarted_and_all_stop() {
     );
     assert_eq!(code, Some(1));
     let (code, text) = status(&["--endpoints", &dev.endpoints[0]]);
-    assert!(text.contains("Not asked: "), "{text}");
+    assert!(text.contains("Not queried: "), "{text}");
     assert_eq!(code, Some(0));
 
     let members = report["members"].as_array().unwrap();
@@ -198,20 +198,20 @@ fn three_nodes_start_one_is_killed_and_restarted_and_all_stop() {
     let leader = leader.unwrap()["name"].as_str().unwrap().to_owned();
     let pids = dev.pids();
     kill_process(dev.pid(&leader), Signal::KILL).unwrap();
-    let line = dev.wait_for(&format!("{leader} has ended (signal: 9 (SIGKILL))"));
+    let line = dev.wait_for(&format!("{leader} exited (signal: 9 (SIGKILL))"));
     dev.wait_for("The last line of ");
     assert!(
-        line.contains("The other 2 go on. Start it again: "),
+        line.contains("The other 2 still have a quorum. To restart it: "),
         "{line}"
     );
     dev.wait_for("is the leader now.");
     let (code, report) = dev.status();
-    assert_eq!(roles(&report), ["follower", "leader", "no answer"]);
+    assert_eq!(roles(&report), ["follower", "leader", "unreachable"]);
     assert_eq!((code, &report["healthy"]), (Some(1), &Value::Bool(false)));
     let members = report["members"].as_array().unwrap();
     let dead = members.iter().find(|member| member["name"] == *leader);
     let reason = dead.unwrap()["reason"].as_str().unwrap();
-    assert!(reason.contains("nobody listens there"), "{reason}");
+    assert!(reason.contains("connection refused"), "{reason}");
 
     // A node can be restarted whether it has exited, is running or is paused.
     let mut pids = pids;
@@ -221,8 +221,11 @@ fn three_nodes_start_one_is_killed_and_restarted_and_all_stop() {
             kill_process(before, Signal::STOP).unwrap();
         }
         let (code, text) = restart(dir.path(), name);
-        assert_eq!((code, &*text), (Some(0), &*format!("{name} runs again.\n")));
-        dev.wait_for(&format!("{name} starts again."));
+        assert_eq!(
+            (code, &*text),
+            (Some(0), &*format!("{name} has restarted.\n"))
+        );
+        dev.wait_for(&format!("Restarting {name}."));
         pids.push(dev.pid_after(name, Some(before)));
     }
     let (code, text) = restart(dir.path(), "n4");
@@ -231,14 +234,14 @@ fn three_nodes_start_one_is_killed_and_restarted_and_all_stop() {
 
     assert_eq!(dev.terminate(), Some(0));
     let (code, text) = restart(dir.path(), "n1");
-    assert!(text.contains("no holdfast dev runs"), "{text}");
+    assert!(text.contains("no holdfast dev is running"), "{text}");
     assert_eq!(code, Some(1));
     assert!(pids.iter().all(|pid| !is_running(*pid)));
 
     // The next run resumes this cluster with all its nodes.
     let mut dev = Dev::start(dir.path(), base_port, &[]);
-    dev.wait_for("is kept");
-    dev.wait_for("All nodes answer;");
+    dev.wait_for("is reused");
+    dev.wait_for("All nodes are ready;");
     let text = startup_error(dir.path(), &["--fresh"]);
     assert!(text.contains("another holdfast dev"), "{text}");
     assert_eq!(dev.terminate(), Some(0));
@@ -252,7 +255,7 @@ fn nodes_do_not_outlive_the_program_that_started_them() {
         holdfast_testkit::free_base_port(),
         &["--nodes=3"],
     );
-    dev.wait_for("All nodes answer;");
+    dev.wait_for("All nodes are ready;");
     let pids = dev.pids();
     assert!(pids.iter().all(|pid| is_running(*pid)));
     // A node responds slightly before its startup completes. If it exited during startup, it would log nothing.
@@ -272,7 +275,7 @@ fn the_fresh_flag_replaces_the_old_cluster_and_one_node_is_enough() {
     let dir = TempDir::new().unwrap();
     let base_port = holdfast_testkit::free_base_port();
     let mut dev = Dev::start(dir.path(), base_port, &["--nodes", "1"]);
-    dev.wait_for("All nodes answer; n1 is the leader.");
+    dev.wait_for("All nodes are ready; n1 is the leader.");
     assert_eq!(dev.terminate(), Some(0));
     let text = startup_error(dir.path(), &["--nodes", "3"]);
     assert!(text.contains("has a cluster with --nodes 1"), "{text}");
@@ -281,12 +284,12 @@ fn the_fresh_flag_replaces_the_old_cluster_and_one_node_is_enough() {
 
     let mut dev = Dev::start(dir.path(), base_port, &["--nodes", "1", "--fresh"]);
     dev.wait_for("is new");
-    dev.wait_for("All nodes answer;");
+    dev.wait_for("All nodes are ready;");
     assert!(!std::fs::read_to_string(&log).unwrap().contains("old\n"));
     let pid = dev.pid("n1");
     kill_process(pid, Signal::KILL).unwrap();
-    dev.wait_for("It was the only one.");
-    dev.wait_for("No node is left.");
+    dev.wait_for("It was the only node.");
+    dev.wait_for("No node is running.");
     assert_eq!(dev.child.wait().unwrap().code(), Some(1));
 }
 
@@ -298,7 +301,7 @@ fn tls_nodes_require_the_generated_certificates() {
     let line = dev.wait_for("etcdctl --endpoints=https://127.0.0.1:");
     let file = |name: &str| dir.path().join("pki").join(name).display().to_string();
     assert!(line.contains(&file("ca.crt")), "{line}");
-    dev.wait_for("All nodes answer;");
+    dev.wait_for("All nodes are ready;");
     let endpoint = format!("https://{}", dev.endpoints[0]);
     let [ca, certificate, key] = ["ca.crt", "admin.crt", "admin.key"].map(file);
     let ca_only = ["--cluster", "--endpoints", &endpoint, "--cacert", &ca];
@@ -311,7 +314,7 @@ fn tls_nodes_require_the_generated_certificates() {
     // The next run keeps the TLS setting.
     let mut dev = Dev::start(dir.path(), base_port, &[]);
     dev.wait_for("etcdctl --endpoints=https://127.0.0.1:");
-    dev.wait_for("All nodes answer;");
+    dev.wait_for("All nodes are ready;");
     assert_eq!(dev.terminate(), Some(0));
 }
 
@@ -320,7 +323,7 @@ fn etcd_only_nodes_accept_writes_under_registry() {
     let dir = TempDir::new().unwrap();
     let flags = ["--nodes=1", "--etcd-only"];
     let mut dev = Dev::start(dir.path(), holdfast_testkit::free_base_port(), &flags);
-    dev.wait_for("All nodes answer;");
+    dev.wait_for("All nodes are ready;");
     let put = Command::new(holdfast_testkit::etcdctl())
         .args(["--endpoints", &dev.endpoints[0]])
         .args(["put", "/registry/pods/default/web", "{}"])
@@ -348,7 +351,7 @@ fn the_error_names_a_port_in_use_and_no_node_starts() {
     // The failed start left no configuration that would conflict with another port.
     assert_eq!(entries.len(), 1, "{entries:?}");
     let mut dev = Dev::start(&dev, holdfast_testkit::free_base_port(), &["--nodes=1"]);
-    dev.wait_for("All nodes answer;");
+    dev.wait_for("All nodes are ready;");
     assert_eq!(dev.terminate(), Some(0));
 }
 
@@ -357,8 +360,11 @@ fn status_fails_with_a_reason_if_no_member_responds() {
     let endpoint = format!("127.0.0.1:{}", holdfast_testkit::free_port());
     let (code, text) = status(&["--endpoints", &endpoint]);
     assert_eq!(code, Some(1));
-    assert!(text.starts_with("It does not answer.\n"), "{text}");
-    assert!(text.contains("nobody listens there"), "{text}");
+    assert!(
+        text.starts_with("The endpoint does not respond.\n"),
+        "{text}"
+    );
+    assert!(text.contains("connection refused"), "{text}");
 }
 
 #[test]

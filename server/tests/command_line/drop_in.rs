@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_server::config::Invocation;
+use holdfast_server::cli::parse_config;
 use holdfast_testkit::certificates::CertificateAuthority;
 use holdfast_testkit::{Node, free_port, http};
 
@@ -133,7 +133,7 @@ fn node_starts_with_kubeadm_flags() {
     }
     // kubeadm adds this flag on joining nodes.
     line.push("--initial-cluster-state=existing".to_owned());
-    assert!(Invocation::read(&line, &Vec::new()).is_ok());
+    assert!(parse_config(&line, &[]).is_ok());
 }
 
 #[test]

@@ -139,7 +139,7 @@ fn help_and_version_go_to_standard_output() {
         let (code, text, _) = run(arguments);
         assert_eq!(code, Some(0));
         assert!(
-            text.contains("--listen-client-urls") && text.contains("holdfast dump"),
+            text.contains("--listen-client-urls") && text.contains("\n  dump "),
             "{text}"
         );
     }
@@ -155,7 +155,7 @@ fn unknown_flag_exits_with_code_2_and_a_hint() {
     assert_eq!(code, Some(2));
     assert_eq!(output, "");
     assert!(
-        error.contains("unknown flag --data-dri; did you mean --data-dir?"),
+        error.contains("unexpected argument '--data-dri'") && error.contains("'--data-dir'"),
         "{error}"
     );
     assert_eq!(run(&["strat"]).0, Some(2));
@@ -165,7 +165,7 @@ fn unknown_flag_exits_with_code_2_and_a_hint() {
 fn unimplemented_flags_that_cannot_be_ignored_are_rejected() {
     let (code, _, error) = run(&["--discovery=http://127.0.0.1:1"]);
     assert_eq!(code, Some(2));
-    assert!(error.contains("--discovery is not built yet"), "{error}");
+    assert!(error.contains("--discovery is not supported"), "{error}");
 }
 
 #[test]

@@ -176,7 +176,10 @@ async fn every_client_type_works_with_a_client_certificate() {
 
     let holdfast = || Command::new(env!("CARGO_BIN_EXE_holdfast-tested"));
     let status = run_ok(holdfast().arg("status").args(secure.flags()));
-    assert!(status.starts_with("It answers. The leader is "), "{status}");
+    assert!(
+        status.starts_with("The endpoint responds. The leader is "),
+        "{status}"
+    );
     let cluster = run_ok(
         holdfast()
             .args(["status", "--cluster"])

@@ -7,7 +7,7 @@ use holdfast_client::{Client, Keys};
 use holdfast_proto::etcd::etcdserverpb::request_op::Request as TxnOp;
 use holdfast_proto::etcd::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
 use holdfast_server::Running;
-use holdfast_server::config::Invocation;
+use holdfast_server::cli::parse_config;
 use holdfast_testkit::eventually_async;
 use http::{Request, Response};
 use http_body_util::{BodyExt, Full};
@@ -43,12 +43,9 @@ impl Fixture {
             "--listen-client-urls=http://127.0.0.1:0",
             "--advertise-client-urls=http://127.0.0.1:2379",
         ];
-        let arguments = arguments.map(str::to_owned);
-        let Ok(Invocation::Run(mut config)) = Invocation::read(&arguments, &Vec::new()) else {
-            panic!("these flags should start a node");
-        };
+        let mut config = parse_config(arguments, &[]).unwrap();
         config.unread_timeout = UNREAD_TIMEOUT;
-        let started = spawn_blocking(move || holdfast_server::start(*config)).await;
+        let started = spawn_blocking(move || holdfast_server::start(config)).await;
         let running = started.unwrap().unwrap();
         let address = running.client_addr().to_string();
         let client = holdfast_client::raw::connect(address).await.unwrap();

@@ -206,7 +206,7 @@ async fn a_flipped_byte_in_the_log_prevents_the_start_and_no_file_is_changed() {
     );
     assert!(fs::read(&file).unwrap() == before);
     let corruption = records(&data);
-    let corruption = corruption.iter().find(|record| record["kind"] == "damage");
+    let corruption = corruption.iter().find(|record| record["kind"] == "corruption");
     assert_eq!(
         corruption.unwrap()["offset"],
         offset,

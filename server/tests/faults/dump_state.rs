@@ -169,8 +169,8 @@ fn dump_reports_corruption_and_prints_all_readable_data() {
         let (succeeded, output, error) = dump(&data, &["--json"]);
         file.write_all_at(&byte, 20).unwrap();
         assert!(!succeeded, "{output}");
-        assert!(error.contains("damaged places"), "{error}");
-        let is_corruption = |line: &&str| line.contains(r#""damage":true"#);
+        assert!(error.contains("corrupt items"), "{error}");
+        let is_corruption = |line: &&str| line.contains(r#""corrupt":true"#);
         let corruptions: Vec<_> = output.lines().filter(is_corruption).collect();
         assert!(
             corruptions.iter().any(|line| line.contains(".sst")),

@@ -12,8 +12,8 @@ use holdfast_store::version::ETCD_VERSION;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use crate::commands::status::ask::{Endpoint, Silence};
-use crate::commands::status::role;
+use crate::cli::status::endpoint::{Endpoint, EndpointError};
+use crate::cli::status::role;
 use crate::resource::Api;
 
 /// How long another member may take to answer.
@@ -44,7 +44,7 @@ impl Api {
 struct Row {
     member: Member,
     is_asked: bool,
-    answer: Result<StatusResponse, Silence>,
+    answer: Result<StatusResponse, EndpointError>,
 }
 
 async fn ask_all(node: &Node, dialer: &Dialer) -> Value {
@@ -92,11 +92,11 @@ async fn ask(node: &Node, dialer: &Dialer, member: Member) -> Row {
 }
 
 /// Asks one address after the other until one answers.
-async fn ask_other(dialer: &Dialer, member: &Member) -> Result<StatusResponse, Silence> {
-    let mut silence = Silence::NeverStarted;
+async fn ask_other(dialer: &Dialer, member: &Member) -> Result<StatusResponse, EndpointError> {
+    let mut silence = EndpointError::NotStarted;
     for url in &member.client_urls {
         match Endpoint::new(url, dialer, PATIENCE).status().await {
-            Err(other) if other != Silence::NeedsLogin => silence = other,
+            Err(other) if other != EndpointError::Unauthenticated => silence = other,
             answered => return answered,
         }
     }
@@ -134,9 +134,9 @@ impl Row {
         let peer = seen.peers.iter().find(|peer| peer.id == member.id);
         let role = match &self.answer {
             // The member is there, but this one cannot log in. The leader knows what it is.
-            Err(Silence::NeedsLogin) if member.id == seen.leader => "leader",
-            Err(Silence::NeedsLogin) if member.is_learner => "learner",
-            Err(Silence::NeedsLogin) => "follower",
+            Err(EndpointError::Unauthenticated) if member.id == seen.leader => "leader",
+            Err(EndpointError::Unauthenticated) if member.is_learner => "learner",
+            Err(EndpointError::Unauthenticated) => "follower",
             Err(_) if peer.is_some_and(|peer| !peer.is_connected) => "down",
             answer => role(answer.as_ref().ok()),
         };
@@ -163,7 +163,7 @@ impl Row {
                 told["databaseBytesInUse"] = status.db_size_in_use.into();
                 told["errors"] = status.errors.clone().into();
             }
-            Err(Silence::NeedsLogin) => {}
+            Err(EndpointError::Unauthenticated) => {}
             Err(silence) => told["complaint"] = silence.to_string().into(),
         }
         told
@@ -195,7 +195,7 @@ mod tests {
                 ..Member::default()
             },
             is_asked: false,
-            answer: Err(Silence::NeedsLogin),
+            answer: Err(EndpointError::Unauthenticated),
         });
         let seen = SeenByLeader {
             leader: 1,

@@ -192,14 +192,14 @@ fn startup_fails_on_unsupported_security_flags() {
     for (flag, expected) in [
         (
             "--enable-admission-plugins=PodSecurity",
-            "a plugin that Holdfast has",
+            "a supported plugin",
         ),
         (
             "--encryption-provider-config=a",
             "encryption-provider-config",
         ),
         ("--authorization-mode=ABAC", "Node, RBAC"),
-        ("--authorization-mode=Webhook", "need each other"),
+        ("--authorization-mode=Webhook", "must be set together"),
         (
             "--token-auth-file=absent",
             "--token-auth-file: absent cannot be used",

@@ -1,0 +1,195 @@
+//! The changes that `recover` makes. After a crash at any point, the data directory is unchanged or can be recovered
+//! again.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_proto::command::command::Op;
+use holdfast_proto::command::member_change::{Change, Remove};
+use holdfast_proto::command::{Batch, Command, MemberChange};
+use holdfast_state::fs::RealFs;
+use holdfast_state::wal::{Wal, WalOptions, Worker};
+use holdfast_state::{BATCH_FORMAT, Entry, LogId, Membership, Payload, Vote};
+use holdfast_store::bootstrap::ids;
+use holdfast_store::storage::data_dir::Recovering;
+use parking_lot::Mutex;
+use prost::Message as _;
+
+use super::BoxError;
+use super::inspect::{Inspection, Plan};
+
+/// A step of the recovery.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    /// Opens the WAL as a starting node would. If that fails, nothing has been changed yet.
+    Check,
+    /// Assigns the new cluster ID and prevents nodes from starting on the data directory.
+    Begin,
+    /// Removes the persisted progress of the former peers.
+    ForgetPeers,
+    /// Appends the new entries to the WAL.
+    Append,
+    /// Allows nodes to start again.
+    Finish,
+}
+
+pub(super) const STEPS: [Step; 5] = [
+    Step::Check,
+    Step::Begin,
+    Step::ForgetPeers,
+    Step::Append,
+    Step::Finish,
+];
+
+/// Runs all steps. `now` is the time since the Unix epoch.
+pub(super) fn run_all(
+    dir: &mut Recovering,
+    inspection: &Inspection,
+    plan: &Plan,
+    now: Duration,
+) -> Result<(), BoxError> {
+    STEPS
+        .iter()
+        .try_for_each(|&step| run_step(step, dir, inspection, plan, now))
+}
+
+pub(super) fn run_step(
+    step: Step,
+    dir: &mut Recovering,
+    inspection: &Inspection,
+    plan: &Plan,
+    now: Duration,
+) -> Result<(), BoxError> {
+    match step {
+        Step::Check => {
+            let (wal, worker) = open(dir.wal(), wal_options(dir))?;
+            close(&wal, worker)?;
+        }
+        // An interrupted recovery keeps the ID that it chose.
+        Step::Begin if dir.has_begun() => {}
+        Step::Begin => {
+            let former = dir.identity();
+            let cluster =
+                ids::recovered_cluster_id(former.cluster_id, former.member_id, now.as_nanos());
+            dir.begin(cluster)?;
+        }
+        Step::ForgetPeers => dir.forget_peers()?,
+        Step::Append => WalTail::new(dir, inspection, plan, now).append()?,
+        Step::Finish => dir.finish()?,
+    }
+    Ok(())
+}
+
+fn wal_options(dir: &Recovering) -> WalOptions {
+    WalOptions::new(dir.log_cluster_id(), dir.identity().member_id)
+}
+
+/// Opens the WAL as a starting node would: truncates a torn tail and fails on corruption.
+fn open(wal: PathBuf, options: WalOptions) -> Result<(Wal, Worker), BoxError> {
+    let (wal, worker, _) = Wal::open(Arc::new(RealFs::new(wal)), options)?;
+    Ok((wal, worker))
+}
+
+/// Flushes the queued writes and closes the WAL.
+fn close(wal: &Wal, worker: Worker) -> Result<(), BoxError> {
+    wal.close();
+    worker.run();
+    wal.failure().map_or(Ok(()), |error| Err(error.into()))
+}
+
+/// The records that are appended to the WAL.
+pub(super) struct WalTail {
+    wal: PathBuf,
+    options: WalOptions,
+    resets_after: Option<LogId>,
+    vote: Vote,
+    pub(super) entries: Vec<Entry>,
+}
+
+impl WalTail {
+    pub(super) fn new(
+        dir: &Recovering,
+        inspection: &Inspection,
+        plan: &Plan,
+        now: Duration,
+    ) -> Self {
+        let own = inspection.identity.member_id;
+        let term = inspection.term + 1;
+        let remove =
+            |(position, member): (usize, &holdfast_proto::etcd::etcdserverpb::Member)| Command {
+                member: own,
+                boot: dir.boot(),
+                sequence: position as u64 + 1,
+                op: Some(Op::MemberChange(MemberChange {
+                    change: Some(Change::Remove(Remove { id: member.id })),
+                })),
+                ..Command::default()
+            };
+        let mut payloads = Vec::new();
+        if !plan.removed.is_empty() {
+            let batch = Batch {
+                format: BATCH_FORMAT,
+                // Leave the cluster's feature level unchanged until the member has started.
+                feature_level: holdfast_state::types::feature_level::OLDEST,
+                leader_time_ms: u64::try_from(now.as_millis()).unwrap_or(u64::MAX),
+                commands: plan.removed.iter().enumerate().map(remove).collect(),
+            };
+            payloads.push(Payload::Commands(batch.encode_to_vec().into()));
+        }
+        // This entry comes last: without it, the member cannot become leader on its own.
+        if plan.has_other_voters {
+            let alone = BTreeSet::from([own]);
+            payloads.push(Payload::Membership(Membership {
+                voters: vec![alone.clone()],
+                members: alone,
+            }));
+        }
+        let ids = (inspection.last.index + 1..).map(|index| LogId { term, index });
+        Self {
+            wal: dir.wal(),
+            options: wal_options(dir),
+            resets_after: inspection.wal_resets_after,
+            vote: Vote {
+                term,
+                voted_for: Some(own),
+                // As if this member had been the leader of that term. No other member has been or will be.
+                committed: true,
+            },
+            entries: ids
+                .zip(payloads)
+                .map(|(id, payload)| Entry { id, payload })
+                .collect(),
+        }
+    }
+
+    /// Appends all records durably in one write.
+    pub(super) fn append(self) -> Result<(), BoxError> {
+        if self.entries.is_empty() {
+            return Ok(());
+        }
+        let (wal, worker) = open(self.wal, self.options)?;
+        let results = Arc::new(Mutex::new(Vec::new()));
+        let done = || {
+            let results = results.clone();
+            Box::new(move |result: io::Result<()>| results.lock().push(result))
+        };
+        if let Some(entry) = self.resets_after {
+            wal.truncate_after(None, done());
+            wal.purge(entry, done());
+        }
+        wal.save_vote(self.vote, done());
+        let last = self.entries.last().map(|entry| entry.id);
+        wal.append(self.entries, done());
+        if let Some(last) = last {
+            // With a single voter, every durable entry is committed.
+            wal.save_committed(last);
+        }
+        close(&wal, worker)?;
+        let results = std::mem::take(&mut *results.lock());
+        results.into_iter().collect::<io::Result<Vec<()>>>()?;
+        Ok(())
+    }
+}
